@@ -16,7 +16,7 @@ from memqos.base.qos import QOSClass
 #: The standard mount point.
 MOUNT = "/sys/fs/cgroup"
 #: The parents of the containers and virtual machines that Talos runs outside Kubernetes.
-TALOS_WORKLOADS = ("/taloscontainers", "/virtualmachines.partition")
+TALOS_CONTAINERS, TALOS_VIRTUAL_MACHINES = "taloscontainers", "virtualmachines.partition"
 #: The name of the child cgroup in which crun runs a container. See `container_scope`.
 CRUN_CHILD = "container"
 
@@ -46,6 +46,16 @@ def is_below(path: str, roots: Iterable[str]) -> bool:
 def parent_of(path: str) -> str:
     """Return the path of a cgroup's parent, or "" for the root."""
     return path.rpartition("/")[0] or ("/" if path != "/" else "")
+
+
+def is_talos_workload(path: str) -> bool:
+    """Return whether a cgroup is among Talos' own containers and virtual machines.
+
+    The path starts with a slash, and may include `MOUNT`.
+    """
+    return is_below(
+        path.removeprefix(MOUNT), (f"/{TALOS_CONTAINERS}", f"/{TALOS_VIRTUAL_MACHINES}")
+    )
 
 
 def is_kubepods(path: str) -> bool:

@@ -41,6 +41,7 @@ class TalosRules:
             ``strictCgroupClassOrdering`` is false.
         needs_both_expressions: Whether an expression only works if the other one is set, too.
         ignored_classes: Classes whose cgroups are neither measured nor killed.
+        ranks_own_workloads: Whether Talos' own containers and virtual machines can be killed.
         has_size_rates: Whether ``d_qos_memory_current``, ``d_qos_memory_peak`` and
             ``d_qos_memory_max`` can differ from 0.
         legacy_cel: Whether cel-go is older than 0.30, in which case comparing NaN with an operator
@@ -55,6 +56,7 @@ class TalosRules:
     spares_zero_scores: bool = True
     needs_both_expressions: bool = False
     ignored_classes: tuple[OOMClass, ...] = ()
+    ranks_own_workloads: bool = True
     has_size_rates: bool = True
     legacy_cel: bool = False
     warning: str | None = None

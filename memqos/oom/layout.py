@@ -10,9 +10,10 @@ from functools import lru_cache
 from attrs import evolve, frozen
 
 from memqos.base.quantity import format_bytes
-from memqos.cgroup.paths import is_kubepods
+from memqos.cgroup.paths import TALOS_CONTAINERS, TALOS_VIRTUAL_MACHINES, is_below, is_kubepods
 from memqos.cgroup.tree import TreeFiles
 from memqos.core.expression import OOMClass
+from memqos.core.policy import TalosRules
 from memqos.errors import InputError
 from memqos.reporting.findings import Note
 from memqos.reporting.missing_inputs import MissingInput, MissingInputError
@@ -34,6 +35,9 @@ class CgroupSelector:
         exclude: If set, omit the children whose names match this pattern.
         split_on: If set, select the children only if at least one child's name matches this
             pattern. If none matches, select the cgroup itself.
+        pool_suffix: If set, a child whose name ends with it is a pool. A pool is never selected,
+            but its own children are.
+        is_talos_workload: Whether it selects Talos' own containers or virtual machines.
     """
 
     path: str
@@ -42,6 +46,12 @@ class CgroupSelector:
     include: str | None = None
     exclude: str | None = None
     split_on: str | None = None
+    pool_suffix: str | None = None
+    is_talos_workload: bool = False
+
+    def is_pool(self, name: str) -> bool:
+        """Return whether a child only groups the cgroups to select."""
+        return self.pool_suffix is not None and name.endswith(self.pool_suffix)
 
 
 @frozen(kw_only=True)
@@ -64,6 +74,13 @@ class Layout:
     def protected(self) -> frozenset[str]:
         """The root and class-level cgroups, which must never be killed as a whole."""
         return frozenset(selector.path for selector in (*self.metrics, *self.candidates)) | {""}
+
+    def for_talos(self, rules: TalosRules) -> Layout:
+        """Return the layout without the candidates that a Talos version does not look at."""
+        if rules.ranks_own_workloads:
+            return self
+        candidates = (selector for selector in self.candidates if not selector.is_talos_workload)
+        return evolve(self, candidates=tuple(candidates))
 
 
 LAYOUTS = ("talos", "systemd", "cgroupfs")
@@ -146,6 +163,7 @@ def detect_layout(
             CgroupSelector(besteffort, OOMClass.BESTEFFORT, select_children=True),
             CgroupSelector(burstable, OOMClass.BURSTABLE, select_children=True),
             guaranteed,
+            *(_talos_workload_selectors(services) if name == "talos" else ()),
             *(
                 evolve(selector, select_children=True, split_on=None)
                 for selector in reversed(services)
@@ -250,6 +268,33 @@ def _service_selectors(
     return tuple(selectors)
 
 
+def _talos_workload_selectors(services: Collection[CgroupSelector]) -> Iterator[CgroupSelector]:
+    """Yield the selectors for Talos' own containers and virtual machines.
+
+    They are ranked with the pods of their class, but the trigger's variables do not include them.
+    A cgroup that the user has declared a service keeps only that class.
+
+    Source: ``RankCgroups`` in the OOM controller of Talos 1.15.
+    """
+    service_paths = [service.path for service in services]
+    for parent, oom_class, pool_suffix in (
+        (TALOS_CONTAINERS, OOMClass.BESTEFFORT, None),
+        # A CPU partition, such as shared.partition, holds several virtual machines.
+        (TALOS_VIRTUAL_MACHINES, OOMClass.BURSTABLE, ".partition"),
+    ):
+        if parent in service_paths:
+            continue
+        declared = [posixpath.basename(path) for path in service_paths if is_below(path, [parent])]
+        yield CgroupSelector(
+            parent,
+            oom_class,
+            select_children=True,
+            exclude="|".join(map(re.escape, declared)) or None,
+            pool_suffix=pool_suffix,
+            is_talos_workload=True,
+        )
+
+
 def _is_runtime(path: str) -> bool:
     """Return whether a path is a kubelet or container runtime unit in a top-level slice."""
     return path.count("/") == 1 and re.fullmatch(_RUNTIME, path.partition("/")[2]) is not None
@@ -315,8 +360,14 @@ def expand_selectors(
             yield selector.path, selector.oom_class
             continue
         for name in child_names.get(selector.path, ()):
-            if _selects_child(selector, name):
-                yield f"{selector.path}/{name}", selector.oom_class
+            if not _selects_child(selector, name):
+                continue
+            path = f"{selector.path}/{name}"
+            if selector.is_pool(name):
+                pool = evolve(selector, path=path, pool_suffix=None)
+                yield from expand_selectors([pool], child_names, tree)
+            else:
+                yield path, selector.oom_class
 
 
 def _selects_parent(

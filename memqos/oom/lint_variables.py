@@ -20,6 +20,9 @@ _DIRECTORY_NAMES = (
 )
 # Part of the path of a Talos service or a systemd unit, such as `/system/` or `.slice`.
 _SERVICE_PATH = re.compile(r"(?:^|/)(?:system|podruntime)/|\.(?:slice|scope|service)|kubepods-")
+# Part of the path of Talos' own container or virtual machine, which does contain its name:
+# `/taloscontainers/db`, `shared.partition` or `qemu-1-db.libvirt-qemu`
+_WORKLOAD_PATH = re.compile(r"taloscontainers|virtualmachines|\.partition|libvirt-qemu")
 # What separates the words of a path or a pattern: `[0-9a-f]`, `\d`, `(?i` or `/`.
 _PATH_SEPARATOR_OR_REGEX = re.compile(r"\[[^]]*\]|\\.|\(\?\w*|[^\w-]")
 # Part of `pod<UID>`. Without `pod`, it needs a digit or eight characters, or must be a lone
@@ -57,7 +60,7 @@ def lint_variables(config: OOMConfig) -> Iterator[Finding]:
 
 def _looks_like_name(literal: str) -> bool:
     """Return whether a string seems to be a pod name rather than part of a cgroup path."""
-    if _SERVICE_PATH.search(literal):
+    if _SERVICE_PATH.search(literal) or _WORKLOAD_PATH.search(literal):
         return False
     words = _PATH_SEPARATOR_OR_REGEX.split(literal)
     return not all(word in _DIRECTORY_NAMES or _UID_FRAGMENT.fullmatch(word) for word in words)

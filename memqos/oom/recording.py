@@ -85,9 +85,9 @@ class ReplayedSample:
 
     @property
     def spared(self) -> Candidate | None:
-        """The largest pod that the ranking expression exempts from being killed.
+        """The largest pod or Talos workload that the ranking exempts from being killed.
 
-        The value is None if there is no such pod, or if the trigger did not fire.
+        The value is None if there is none, or if the trigger did not fire.
         """
         scored = () if self.selection is None else self.selection.scored
         exempt = [
@@ -210,7 +210,7 @@ def _redetect_layout(
     before: _DetectedLayout | None,
 ) -> _DetectedLayout:
     try:
-        layout = detect(tree)
+        layout = detect(tree).for_talos(config.talos)
     except InputError:
         if before is None:
             raise

@@ -72,6 +72,7 @@ def talos_rules(text: str) -> TalosRules:
         spares_zero_scores=talos_has(version, TalosFeature.SKIPS_ZERO_SCORE),
         needs_both_expressions=not talos_has(version, TalosFeature.INDEPENDENT_EXPRESSIONS),
         ignored_classes=() if sees_guaranteed else (OOMClass.GUARANTEED,),
+        ranks_own_workloads=talos_has(version, TalosFeature.KILLS_OWN_WORKLOADS),
         has_size_rates=talos_has(version, TalosFeature.SIZE_RATES),
         legacy_cel=not talos_has(version, TalosFeature.ORDERS_NAN),
         warning=talos_warning(version),

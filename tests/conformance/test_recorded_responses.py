@@ -1,4 +1,4 @@
-"""Compare memqos with responses recorded from real kubelets."""
+"""Compare memqos with responses recorded from the code of kubelet and Talos."""
 
 import json
 from pathlib import Path
@@ -12,7 +12,7 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.plan.planner import draft_plan
-from tests.conformance import admission_cases, cpu_loader_cases
+from tests.conformance import admission_cases, cpu_loader_cases, victim_cases
 from tests.support.conformance import memqos_response
 
 
@@ -51,6 +51,14 @@ def test_cpu_state_formats_match_the_recorded_loader(minor: int) -> None:
     records = json.loads(cpu_loader_cases.RECORDS.read_text(encoding="utf-8"))
 
     assert cpu_loader_cases.memqos_responses(minor) == records[VERIFIED_KUBELETS[minor]]
+
+
+def test_victims_match_the_recorded_talos(tmp_path: Path) -> None:
+    lines = victim_cases.RECORDS.read_text(encoding="utf-8").splitlines()
+    for number, line in zip(range(victim_cases.RECORDED), lines, strict=True):
+        case, root = victim_cases.random_case(number), tmp_path / str(number)
+        victim_cases.write_node(case, root)
+        assert victim_cases.differing_commands(case, root, json.loads(line)) == [], case
 
 
 def test_plan_matches_cgroups_of_running_kubelet() -> None:

@@ -49,8 +49,8 @@ def command(
 ) -> None:
     """Show which pod the OOM handler would kill now.
 
-    The command ranks the node's cgroups as Talos does when its OOM trigger fires. It does not
-    kill anything.
+    The command ranks the node's cgroups as Talos does when its OOM trigger fires. Since Talos
+    1.15, those include Talos' own containers and virtual machines. Nothing is killed.
 
     SNAPSHOT is the same as --root. The default is the local node.
 

@@ -140,8 +140,7 @@ def read_layout(
             The inode is recorded before the cgroup's files are read.
         root: Whether to include the root cgroup.
     """
-    parents = {selector.path for selector in selectors if selector.select_children}
-    children = tuple((path, _list_children(f"{mount}/{path}")) for path in parents)
+    children = tuple(_list_selected_parents(mount, selectors).items())
     tree = {"": _read_files(mount, names)} if root else {}
     for path in _members(selectors, children):
         if path in tree:
@@ -152,6 +151,19 @@ def read_layout(
                 inodes[path] = os.stat(directory).st_ino
         tree[path] = _read_files(directory, names)
     return tree
+
+
+def _list_selected_parents(
+    mount: str, selectors: tuple[CgroupSelector, ...]
+) -> dict[str, tuple[str, ...]]:
+    """Return the names of the children of each cgroup whose children may be selected."""
+    parents = {selector.path for selector in selectors if selector.select_children}
+    children = {path: _list_children(f"{mount}/{path}") for path in parents}
+    for selector in selectors:
+        for name in filter(selector.is_pool, children.get(selector.path, ())):
+            pool = f"{selector.path}/{name}"
+            children[pool] = _list_children(f"{mount}/{pool}")
+    return children
 
 
 @lru_cache(maxsize=4)  # the set of cgroups rarely changes between cycles

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -9,6 +10,7 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
+from attrs import evolve
 
 from memqos.adapters.oom import kill
 from memqos.adapters.oom import watcher as watch
@@ -73,6 +75,28 @@ def test_watcher_skips_its_own_cgroup(kills: bool, mount: Path) -> None:
     assert action_summary(run(watcher)) == ("killed" if kills else "dry-run", SMALL)
     (mount / SMALL / "memory.max").write_text("1000\n")
     assert action_summary(run(watcher)) == ("none", "")
+
+
+@pytest.mark.parametrize("record", [True, False])
+def test_guest_of_a_new_pool_is_killed_without_its_neighbor(
+    record: bool, mount: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(watch, "kill_cgroup", kill.kill_cgroup)
+    monkeypatch.setattr(kill, "_wait_until_empty", lambda *_: True)
+    watcher = make_watcher(mount, ranking="double(memory_current.orValue(0u))")
+    watcher.replace_config(evolve(watcher.config, strict=False))
+    watcher.record = record
+    parent = "virtualmachines.partition"
+    pool = f"{parent}/shared.partition"
+    for path, size in ((parent, 900), (pool, 900), (f"{pool}/a", 400), (f"{pool}/b", 500)):
+        shutil.copytree(mount / SMALL, mount / path)
+        (mount / path / "memory.current").write_text(f"{size}\n")
+        (mount / path / "cgroup.kill").touch()
+
+    assert action_summary(run(watcher)) == ("killed", f"{pool}/b")
+
+    written = [file for file in mount.rglob("cgroup.kill") if file.read_text()]
+    assert written == [mount / pool / "b" / "cgroup.kill"]
 
 
 def test_removed_victim_is_replaced_in_the_same_cycle(mount: Path) -> None:

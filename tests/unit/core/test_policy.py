@@ -64,6 +64,7 @@ def test_default_policy_follows_the_newest_talos() -> None:
         "spares_zero_scores": True,
         "needs_both_expressions": False,
         "ignored_classes": (),
+        "ranks_own_workloads": True,
         "has_size_rates": True,
         "legacy_cel": False,
         "warning": None,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import PurePosixPath
 from typing import Any
 
 import pytest
@@ -17,6 +18,8 @@ from memqos.oom.candidates import (
 )
 from memqos.oom.config import parse_oom_config
 from memqos.oom.layout import detect_layout
+from memqos.oom.recording import replay
+from memqos.oom.samples import Sample
 from memqos.reporting.report import Report
 
 
@@ -245,28 +248,62 @@ def test_selection_warns_only_about_the_variables_of_the_ranking() -> None:
     assert [item.code for item in selection.report.findings] == ["path-has-no-names"]
 
 
-@pytest.mark.parametrize("parent", ["taloscontainers", "virtualmachines.partition"])
+POOL = "virtualmachines.partition/shared.partition"
+
+
+def talos_tree(workload: str) -> dict[str, dict[str, str]]:
+    """Return a tree with one Burstable pod, and a larger workload whose parents are larger yet."""
+    parents = {
+        str(path): {"memory.current": "9999"} for path in PurePosixPath(workload).parents[:-1]
+    }
+    pod = {"kubepods/burstable/pod1": {"memory.current": "99"}}
+    return {**parents, **pod, workload: {"memory.current": "999"}}
+
+
 @pytest.mark.parametrize(
-    ("talos", "files", "is_conclusive"),
+    "workload", ["taloscontainers/db", "virtualmachines.partition/db", f"{POOL}/db"]
+)
+@pytest.mark.parametrize(("talos", "is_ranked"), [(None, True), ("1.15.0", True), ("1.14", False)])
+def test_talos_own_workload_is_ranked_since_1_15(
+    workload: str, talos: str | None, is_ranked: bool
+) -> None:
+    tree = talos_tree(workload)
+    config = parse_oom_config(trigger="true", talos=talos)
+
+    selection = select_victim_in_tree(config, tree)
+    (step,) = replay(config, [Sample(seconds=0, tree=tree, proc={})])
+
+    victim = workload if is_ranked else "kubepods/burstable/pod1"
+    assert selection.victim is not None
+    assert selection.victim.path == f"/sys/fs/cgroup/{victim}"
+    assert step.victim == selection.victim
+    assert selection.report.is_conclusive
+    assert not any("never kills" in note.message for note in selection.report.notes)
+
+
+@pytest.mark.parametrize(
+    ("workload", "service"),
     [
-        (None, {"memory.current": "9"}, False),
-        ("1.15.0", {"memory.current": "9"}, False),
-        ("1.15.0", {"cgroup.events": "populated 1"}, False),
-        ("1.15.0", {"memory.current": "9", "cgroup.events": "populated 0"}, True),
-        ("1.15.0", {"memory.current": "0"}, True),
-        ("1.14", {"memory.current": "9"}, True),
+        ("taloscontainers/db", "taloscontainers"),
+        ("taloscontainers/db", "taloscontainers/db"),
+        (f"{POOL}/db", "virtualmachines.partition"),
+        (f"{POOL}/db", POOL),
+        (f"{POOL}/db", f"{POOL}/db"),
     ],
 )
-def test_victim_is_unknown_if_talos_might_kill_its_own_workload(
-    parent: str, talos: str | None, files: dict[str, str], is_conclusive: bool
+def test_workload_that_is_declared_a_service_is_not_ranked_with_pods(
+    workload: str, service: str
 ) -> None:
-    tree = {
-        LARGE: {"memory.current": "99"},
-        parent: {"memory.current": "999"},
-        f"{parent}/a": files,
-    }
+    tree = talos_tree(workload)
 
-    report = select_victim_in_tree(parse_oom_config(talos=talos), tree).report
+    candidates = find_candidates(tree, detect_layout(tree, system=[service]))
 
-    assert report.is_conclusive == is_conclusive
-    assert not any("never kills" in note.message for note in report.notes)
+    with_pods = [item.path for item in candidates if item.oom_class < OOMClass.PODRUNTIME]
+    assert with_pods == ["/sys/fs/cgroup/kubepods/burstable/pod1"]
+
+
+@pytest.mark.parametrize("name", ["systemd", "cgroupfs"])
+def test_other_layouts_do_not_rank_the_cgroups_of_talos_workloads(name: str) -> None:
+    tree = {"taloscontainers/db": {}, f"{POOL}/db": {}}
+
+    assert find_candidates(tree, detect_layout(tree, name)) == ()

@@ -8,7 +8,7 @@ from typing import Any
 
 from memqos.base.quantity import format_size
 from memqos.base.wording import counted, join_words
-from memqos.cgroup.paths import pod_uid
+from memqos.cgroup.paths import is_talos_workload, pod_uid
 from memqos.core import OOMClass
 from memqos.core.expression import NEVER_NS, SINCE_TRIGGER
 from memqos.oom.action_log import ActionOutcome, ActionRecord
@@ -199,8 +199,9 @@ def _step_text(step: ReplayedSample, pod_names: Mapping[str, str]) -> str:
     exempt = step.spared
     if exempt is not None and exempt.memory_current:
         usage = format_size(exempt.memory_current)
+        kind = "workload" if is_talos_workload(exempt.path) else "pod"
         text += paragraph(
-            "The largest pod that was exempt from being killed was "
+            f"The largest {kind} that was exempt from being killed was "
             f"{cgroup_label(exempt.path, pod_names)} ({usage})."
         )
     return text
