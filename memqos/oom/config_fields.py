@@ -1,8 +1,8 @@
 """Name the fields of Talos' OOMConfig document, and merge them as Talos applies a patch.
 
-A patch that omits the trigger or the ranking expression resets it to the default, which can turn a
-disabled handler back on. Any other field that the patch omits keeps its value, unless the
-patch gives it the value ``$patch: delete``.
+A field that a patch omits keeps its value, and one with the value ``$patch: delete`` is removed.
+Before Talos 1.14.5, a patch that omits the trigger or the ranking expression resets it to the
+default, which can turn a disabled handler back on.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ FIELDS = ("apiVersion", "kind", *POLICY_FIELDS)
 
 
 def apply_patches(
-    changes: Iterable[Mapping[str, Any]],
+    changes: Iterable[Mapping[str, Any]], *, keeps_expressions: bool
 ) -> tuple[Mapping[str, object], list[str], list[str]]:
     """Merge an OOMConfig and its patches in order.
 
@@ -38,7 +38,7 @@ def apply_patches(
             ever_set.clear()
             notes = [f"a patch removes the {KIND}, so Talos' defaults apply"]
         else:
-            document = _merge(document, change)
+            document = _merge(document, change, keeps_expressions=keeps_expressions)
             ever_set.update(set_expressions(document))
             ever_set.difference_update(deleted_fields(change))  # These are no accident.
             notes = []
@@ -46,8 +46,12 @@ def apply_patches(
     return document, reset_fields, notes
 
 
-def _merge(base: Mapping[str, object], patch: Mapping[str, object]) -> dict[str, object]:
-    merged = {name: value for name, value in base.items() if name not in EXPRESSIONS}
+def _merge(
+    base: Mapping[str, object], patch: Mapping[str, object], *, keeps_expressions: bool
+) -> dict[str, object]:
+    merged = {
+        name: value for name, value in base.items() if keeps_expressions or name not in EXPRESSIONS
+    }
     for name, value in patch.items():
         # An empty value overrides nothing, but a new field is kept so that it can be validated.
         is_new_field = name not in base and name not in EXPRESSIONS

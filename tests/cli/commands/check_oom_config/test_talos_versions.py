@@ -64,6 +64,22 @@ def test_patch_resets_the_expressions_it_omits(patches: list[str], reset: list[s
     assert all("memory_" in result["effective"][field] for field in reset)
 
 
+@pytest.mark.parametrize(
+    ("version", "is_kept"), [("1.14.4", False), ("1.14", False), ("1.14.5", True), ("1.15", True)]
+)
+@pytest.mark.parametrize("omitted", [None, ""])
+def test_patch_keeps_omitted_expressions_since_1_14_5(
+    version: str, is_kept: bool, omitted: str | None
+) -> None:
+    patch = f"--config-patch={config(omitted, omitted, sampleInterval='1s')}"
+
+    result = check(config("false", "0.0"), patch, f"--talos-version={version}").json
+
+    assert (result["effective"]["triggerExpression"] == "false") is is_kept
+    assert (result["effective"]["cgroupRankingExpression"] == "0.0") is is_kept
+    assert ("patch-resets" in [finding["code"] for finding in result["findings"]]) is not is_kept
+
+
 @pytest.mark.parametrize("file", ["current", "peak", "max"])
 def test_usage_derivative_warns_in_check_and_replay(file: str) -> None:
     trigger = f"d_qos_memory_{file}[Besteffort] > 1.0"
