@@ -18,7 +18,7 @@ from typing import Final
 #: A file without links, or one that was renamed to a backup, as "sed -i.bak" does.
 _REPLACED_SOURCE: Final = r"(?://deleted|~|\.(?:bak|backup|old|orig|dpkg-old|rpmsave))$"
 #: A character that the kernel escapes, such as \040 for a space.
-_ESCAPE: Final = r"\\([0-7]{3})"
+_ESCAPE: Final = r"\\[0-3][0-7]{2}"
 
 
 def replaced_mounts(table: str, root: str, *, is_whole_node: bool) -> list[str]:
@@ -33,7 +33,7 @@ def replaced_mounts(table: str, root: str, *, is_whole_node: bool) -> list[str]:
         columns = line.split(" ")
         if len(columns) < 5:
             continue
-        path = re.sub(_ESCAPE, lambda code: chr(int(code[1], 8)), columns[4]).rstrip("/") + "/"
+        path = re.sub(_ESCAPE, _unescape, columns[4]).rstrip("/") + "/"
         if path.startswith(top) and (is_whole_node or path != top):
             sources[path] = columns[3]  # A later mount covers an earlier one.
     replaced = []
@@ -44,3 +44,7 @@ def replaced_mounts(table: str, root: str, *, is_whole_node: bool) -> list[str]:
         if not is_nested:
             replaced.append(path.removeprefix(top).rstrip("/"))
     return replaced
+
+
+def _unescape(escape: re.Match[str]) -> str:
+    return escape[0].encode().decode("unicode_escape")
