@@ -1,4 +1,4 @@
-"""Spellings of sizes, and what Go 1.26, OpenJDK 17 and Node.js 20 do with each."""
+"""Spellings of sizes, and what Go 1.27, OpenJDK 25 and Node.js 26 do with each."""
 
 from collections.abc import Mapping
 from typing import Any

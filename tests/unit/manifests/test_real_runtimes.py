@@ -61,6 +61,11 @@ def go_starts(limit):
     return result.returncode == 0
 
 
+@pytest.mark.parametrize(("program", "version"), [("java", r"\w+ 25\b"), ("node", r"v26\.")])
+def test_runtime_has_the_version_that_the_documentation_names(program, version):
+    assert re.match(version, run(program, ["--version"], {}).stdout)
+
+
 @pytest.mark.parametrize("place", [COMMAND_LINE, "JAVA_TOOL_OPTIONS"])
 @pytest.mark.parametrize(("options", "mebibytes"), JAVA_HEAPS.items())
 def test_java_accepts(options, mebibytes, place):
