@@ -21,12 +21,12 @@ type Query struct {
 
 // Response holds kubelet's result or error.
 type Response struct {
-	Stage         string      `json:"stage,omitempty"` // the Memory Manager stage that failed
-	Error         string      `json:"error,omitempty"`
-	After         *string     `json:"after,omitempty"` // checkpoint contents after the run
-	Configuration interface{} `json:"configuration,omitempty"`
-	Cgroups       interface{} `json:"cgroups,omitempty"`
-	Allocatable   string      `json:"allocatable,omitempty"`
+	Stage         string  `json:"stage,omitempty"` // the Memory Manager stage that failed
+	Error         string  `json:"error,omitempty"`
+	After         *string `json:"after,omitempty"` // checkpoint contents after the run
+	Configuration any     `json:"configuration,omitempty"`
+	Cgroups       any     `json:"cgroups,omitempty"`
+	Allocatable   string  `json:"allocatable,omitempty"`
 }
 
 func respond(query Query, resetGates func()) (result Response) {
