@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Container, Iterator
+from itertools import groupby
 
 from attrs import evolve
 
@@ -18,6 +19,13 @@ from memqos.manifests.files.errors import RenderError, ToolError
 from memqos.manifests.repeated_keys import require_unique_fields
 from memqos.reporting.findings import Location
 
+
+#: Helm starts each document with the lines "---" and "# Source: shop/templates/web.yaml".
+SEPARATOR = b"\n---\n# Source: "
+# The line "kind: Pod" of an object itself, and not that of a reference in it.
+_KIND_LINE = re.compile(rb"(?m)^kind: .*")
+# Captures web in "name: web" and in '"namespace": "web"', but not in "example.com/name: web".
+_NAME = re.compile(rb"""[\s{,"]name(?:space)?"?: *["']?([\w.-]+)""")
 
 #: A template for the copy of each subchart. If Helm renders it, `helm_documents` names the
 #: subchart's Chart.yaml as a source, which shows that the subchart needs no rendering of its own.
@@ -42,6 +50,18 @@ _CHART_ERROR = re.compile(r"^execution error at \((.+?):([0-9]{1,9})\b")
 _TEMPLATE_CALL = re.compile(r"(\S+):([0-9]{1,9}):[0-9]+:? executing ")
 # The name of a template in a subchart: app/charts/db/templates/db.yaml
 _SUBCHART_TEMPLATE = re.compile(r"[^/]+/(charts(?:/\w[\w.-]*)+)")
+
+
+def in_fixed_order(output: bytes) -> bytes:
+    """Sort the objects of one template and kind by the names in them.
+
+    Helm sorts only by kind and template. One that ranges over ``keys`` prints its objects in
+    another order each time.
+    """
+    start, *documents = (b"\n" + output.removesuffix(b"\n")).split(SEPARATOR)
+    groups = groupby(documents, lambda text: (text.partition(b"\n")[0], _KIND_LINE.findall(text)))
+    ordered = (text for _, group in groups for text in sorted(group, key=_NAME.findall))
+    return SEPARATOR.join([start, *ordered]).removeprefix(b"\n") + b"\n"
 
 
 def helm_documents(

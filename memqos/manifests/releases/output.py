@@ -11,20 +11,16 @@ from attrs import evolve
 from memqos.formats.documents import Document
 from memqos.formats.fields import lookup, split_path
 from memqos.formats.helm_values import Path, value_at, with_value
-from memqos.manifests.charts.output import MARKER_FILE
+from memqos.manifests.charts.output import MARKER_FILE, SEPARATOR
 from memqos.manifests.objects import iterate_containers
 from memqos.manifests.releases.placeholders import has_placeholder
 from memqos.manifests.wrong_keys import SIDES
 
 
-# Helm starts each document with the lines "---" and "# Source: shop/templates/web.yaml".
-_SEPARATOR = b"\n---\n# Source: "
-
-
 def without_definitions(output: bytes) -> bytes:
     """Remove the CustomResourceDefinitions, which have no pods but can be most of the output."""
-    documents = output.split(_SEPARATOR)
-    return _SEPARATOR.join([documents[0], *(item for item in documents[1:] if not _is_crd(item))])
+    documents = output.split(SEPARATOR)
+    return SEPARATOR.join([documents[0], *(item for item in documents[1:] if not _is_crd(item))])
 
 
 class HelmObjects(NamedTuple):
@@ -44,7 +40,7 @@ class HelmObjects(NamedTuple):
     def of(cls, output: bytes) -> HelmObjects:
         """Split the output, without its CustomResourceDefinitions."""
         templates, texts, markers = [], [], []
-        for document in without_definitions(b"\n" + output).split(_SEPARATOR)[1:]:
+        for document in without_definitions(b"\n" + output).split(SEPARATOR)[1:]:
             template, _, text = document.partition(b"\n")
             if template.endswith(MARKER_FILE.encode()):
                 markers.append(document)
@@ -58,7 +54,7 @@ class HelmObjects(NamedTuple):
         documents = [
             b"".join(self.templates[index : index + 1]) + b"\n" + text for index, text in edited
         ]
-        return _SEPARATOR.join([b"", *documents, *self.markers])
+        return SEPARATOR.join([b"", *documents, *self.markers])
 
 
 def _is_crd(text: bytes) -> bool:

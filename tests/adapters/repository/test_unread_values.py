@@ -10,7 +10,7 @@ import pytest
 from memqos.adapters.repository import helm
 from memqos.reporting.cautions import FEWER_PODS_FIT, LIMIT_BECOMES_REQUEST, LIMIT_KILLS
 from tests.support.gitops import SHOP, application, chart_at, helm_release, limit, to_yaml
-from tests.support.repositories import limits, plan, write_files
+from tests.support.repositories import deployment, limits, plan, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]
@@ -346,3 +346,20 @@ def test_annotation_of_a_release_accepts_its_block():
     write_files(chart_at("charts/shop") | {"app.yaml": to_yaml(release)})
 
     assert plan().code == 0
+
+
+RANDOM_ORDER = {
+    "templates/all.yaml": "{{ range keys .Values.workers }}\n---\n"
+    + deployment(name="{{ . }} ")
+    + '        args: [{{ keys $.Values.workers | join "," }}]\n{{ end }}'
+}
+
+
+@pytest.mark.parametrize("names", ["ab", "abcdefg"])
+def test_chart_that_prints_in_a_random_order_always_gets_the_same_report(names):
+    values = {"workers": {f"worker-{name}": {} for name in names}, "resources": BLOCK}
+
+    first, *others = (check(values, OPAQUE | RANDOM_ORDER) for _ in range(6))
+
+    assert (first.code, list(unread(first))) == (3, ["resources"])
+    assert [item.json for item in others] == [first.json] * 5
