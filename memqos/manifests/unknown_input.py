@@ -19,6 +19,7 @@ from memqos.formats.documents import Document
 from memqos.formats.fields import lookup, strings_in
 from memqos.manifests.amounts import is_compose, resembles_resources
 from memqos.manifests.custom_resources import seems_to_create_pods
+from memqos.manifests.gitops import deployer_in_other_case
 from memqos.manifests.kinds import POLICY_KINDS, creates_no_pods, nearest_kind
 from memqos.manifests.objects import APIObject, is_manifest
 from memqos.reporting.findings import Location, Note
@@ -182,7 +183,9 @@ class SkippedObjects:
             message = str(item.body["message"])[:_MAX_QUOTED_CHARACTERS]
             raise InputError(f"the input is an API server error: {message!r}", path=item.path)
         path = f"{item.path}.kind"
-        suggestion = nearest_kind(item.kind, item.group)
+        suggestion = nearest_kind(item.kind, item.group) or deployer_in_other_case(
+            item.qualified_kind
+        )
         # OpenShift has a Template in the core group, which is not a misspelled PodTemplate.
         if suggestion and item.kind != "Template":
             problem = f"no kind {item.kind!r} in the {item.group or 'core'} API group"

@@ -136,6 +136,13 @@ def test_invalid_custom_resource_raises_with_its_json_path(owner: Any, path: str
         ({"kind": "Deploymnet", "apiVersion": "apps/v1"}, "did you mean Deployment?"),
         ({"kind": "pod", "apiVersion": "v1"}, "did you mean Pod?"),
         ({"kind": "Pods"}, "did you mean Pod?"),
+        ({"kind": "Helmrelease", "apiVersion": "helm.toolkit.fluxcd.io/v2"}, "mean HelmRelease?"),
+        ({"kind": "application", "apiVersion": "argoproj.io/v1alpha1"}, "mean Application?"),
+        ({"kind": "Applicationset", "apiVersion": "argoproj.io/v1alpha1"}, "mean ApplicationSet?"),
+        (
+            {"kind": "kustomization", "apiVersion": "kustomize.toolkit.fluxcd.io/v1"},
+            "did you mean Kustomization?",
+        ),
         ({"kind": "Deployment", "apiVersion": "v1"}, "did you mean apps/v1 Deployment?"),
         ({"kind": "Pod", "apiVersion": "apps/v1"}, "did you mean v1 Pod?"),
         ({"kind": "Status", "apiVersion": "v1", "message": "no such pod"}, "'no such pod'"),
