@@ -14,14 +14,20 @@ import re
 from collections.abc import Iterator, Mapping
 from fnmatch import fnmatchcase
 from functools import partial
+from itertools import chain, islice
 from typing import Any
 
+from attrs import define
+
+from memqos.errors import InputError
 from memqos.formats.fields import list_at, lookup, map_strings, text_at
 from memqos.manifests.files.facts import RepositoryFiles
 from memqos.manifests.releases.placeholders import without_parameters
 
 
 _MAX_ELEMENTS = 2000
+# A pull request can repeat a long parameter in many places, and again for each element.
+_MAX_GROWTH = 32 << 20
 # {{name}} without goTemplate, and otherwise {{ .path.basename }} or {{ .file | default "a.yaml" }}
 _PLAIN_PARAMETER = re.compile(r"\{\{ *(?P<name>[\w.\[\]-]+) *\}\}")
 _GO_PARAMETER = re.compile(
@@ -35,16 +41,19 @@ _Element = Mapping[str, str]
 
 
 def generate(spec: object, files: RepositoryFiles) -> tuple[list[Any], Any]:
-    """Return the stated Applications, and then one that stands for any others, or else None."""
-    is_go = lookup(spec, "goTemplate") is True
-    generators = list_at(spec, "generators")
-    results = [_elements(generator, files, is_go=is_go) for generator in generators]
-    elements = [element for result in results for element in result or ()]
-    template = lookup(spec, "template")
+    """Return the stated Applications, and then one that stands for any others, or else None.
+
+    Raises:
+        InputError: They exceed a limit, or the values of a generator refer to each other.
+    """
+    filler = _Filler(is_go=lookup(spec, "goTemplate") is True)
+    results = [_elements(generator, files, filler) for generator in list_at(spec, "generators")]
+    elements = list(islice(chain.from_iterable(filter(None, results)), _MAX_ELEMENTS + 1))
     if len(elements) > _MAX_ELEMENTS:
-        return [], without_parameters(template)
+        raise InputError(f"it has more than {_MAX_ELEMENTS:,} elements, which is memqos' limit")
+    template = lookup(spec, "template")
     stated = [
-        without_parameters(map_strings(template, partial(_fill_in, element, is_go=is_go)))
+        without_parameters(map_strings(template, partial(filler.fill_in, element)))
         for element in elements
     ]
     is_complete = bool(stated) and None not in results
@@ -74,21 +83,30 @@ def finds_no_directory(spec: object, files: RepositoryFiles) -> bool:
     return bool(lists) and all(entries and not _directories(entries, files) for entries in lists)
 
 
-def _elements(generator: object, files: RepositoryFiles, *, is_go: bool) -> list[_Element] | None:
+def _elements(
+    generator: object, files: RepositoryFiles, filler: _Filler
+) -> Iterator[_Element] | None:
     """Return the elements of a generator, or None if the repository does not state them."""
     if _has_only(generator, "list") and _has_only(lookup(generator, "list"), "elements"):
-        return [dict(_flattened(item)) for item in list_at(generator, "list", "elements")]
+        return (dict(_flattened(item)) for item in list_at(generator, "list", "elements"))
     git = lookup(generator, "git")
     fields = ("directories", "repoURL", "revision", "requeueAfterSeconds", "values")
     if not (_has_only(generator, "git") and _has_only(git, *fields)):
         return None
-    elements: list[_Element] = []
-    for directory in _directories(list_at(git, "directories"), files):
-        element = _directory_element(directory, is_go=is_go)
-        for name, text in list(_flattened(lookup(git, "values"), "values.")):
-            element[name] = _fill_in(element, text, is_go=is_go)
-        elements.append(element)
-    return elements or None  # Without a match, the URL is probably that of another repository.
+    directories = _directories(list_at(git, "directories"), files)
+    if not directories:  # The URL is probably that of another repository.
+        return None
+    values = dict(_flattened(lookup(git, "values"), "values."))
+    if any(name in values for text in values.values() for name in filler.names_in(text)):
+        raise InputError(
+            "the values of a generator refer to each other, but Argo CD fills in only the "
+            "parameters of the directory there"
+        )
+    elements = (_directory_element(item, is_go=filler.is_go) for item in directories)
+    return (
+        element | {name: filler.fill_in(element, text) for name, text in values.items()}
+        for element in elements
+    )
 
 
 def _has_only(value: object, *keys: str) -> bool:
@@ -132,14 +150,33 @@ def _directory_element(directory: str, *, is_go: bool) -> dict[str, str]:
     return {**element, **segments, "path": directory}
 
 
-def _fill_in(element: _Element, text: str, *, is_go: bool) -> str:
-    if not is_go:
-        return _PLAIN_PARAMETER.sub(lambda match: element.get(match["name"], match[0]), text)
+@define(kw_only=True)
+class _Filler:
+    """Fills in the parameters of one ApplicationSet, up to `_MAX_GROWTH` characters in all."""
 
-    def value_of(match: re.Match[str]) -> str:
-        value, default = element.get(match["name"]), match["default"]
+    is_go: bool
+    _growth: int = 0
+
+    @property
+    def _parameter(self) -> re.Pattern[str]:
+        return _GO_PARAMETER if self.is_go else _PLAIN_PARAMETER
+
+    def names_in(self, text: str) -> Iterator[str]:
+        return (match["name"] for match in self._parameter.finditer(text))
+
+    def fill_in(self, element: _Element, text: str) -> str:
+        if self.is_go and _CHANGES_DOT.search(text):
+            return text
+        return self._parameter.sub(partial(self._value_of, element), text)
+
+    def _value_of(self, element: _Element, match: re.Match[str]) -> str:
+        value, default = element.get(match["name"]), match.groupdict().get("default")
         if default is not None and value in (None, ""):
             return default
-        return match[0] if value is None else value
-
-    return text if _CHANGES_DOT.search(text) else _GO_PARAMETER.sub(value_of, text)
+        if value is None:
+            return match[0]
+        self._growth += len(value)
+        if self._growth > _MAX_GROWTH:
+            limit = f"{_MAX_GROWTH >> 20} MiB"
+            raise InputError(f"its parameters add more than {limit}, which is memqos' limit")
+        return value

@@ -33,3 +33,12 @@ class Deployer(NamedTuple):
     releases: _Reader[ReadRelease] | None = None
     folders: _Reader[Folder] | None = None
     referenced_kinds: Sequence[str] = ()
+
+
+def failing(error: Exception) -> ReadRelease:
+    """Return a reader that only raises an error."""
+
+    def read(_mistakes: Mistakes) -> Release:
+        raise error
+
+    return read

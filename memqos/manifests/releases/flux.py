@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from hashlib import sha256
-from typing import Any, NoReturn
+from typing import Any
 
 from memqos.errors import InputError
 from memqos.formats.fields import list_at, lookup, text_at
@@ -19,7 +19,7 @@ from memqos.manifests.downloads.remote_chart import RemoteChart
 from memqos.manifests.files.facts import RepositoryFiles
 from memqos.manifests.kustomizations.edits import Edits, inline_patches
 from memqos.manifests.names import PLACEHOLDER
-from memqos.manifests.releases.deployer import Deployer, ReadRelease
+from memqos.manifests.releases.deployer import Deployer, ReadRelease, failing
 from memqos.manifests.releases.model import (
     Declaration,
     Layer,
@@ -61,12 +61,8 @@ def _releases(
     item: Declaration, references: References, files: RepositoryFiles
 ) -> list[ReadRelease]:
     # The release is still rendered, because its other pods do not depend on such a variable.
-    undefined = [partial(_raise, error) for error in _undefined_sizes(item, references)]
+    undefined = map(failing, _undefined_sizes(item, references))
     return [*undefined, partial(_read_release, item, references, files)]
-
-
-def _raise(error: InputError, _mistakes: Mistakes) -> NoReturn:
-    raise error
 
 
 HELM_RELEASE = Deployer(

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.gitops import application, application_set, chart_at, limit, to_yaml
-from tests.support.repositories import limits, plan, unrendered, write_files
+from tests.support.repositories import deployment, limits, plan, unrendered, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]
@@ -110,3 +110,32 @@ def test_baseline_for_the_chart_or_the_whole_set_accepts_each_element(subject):
 
     assert [name.rpartition(":")[2] for name in unrendered(plan())] == ["a", "b"]
     assert plan("--baseline", "../baseline.json").code == 0
+
+
+def only_diagnosis(result):
+    (finding,) = result.json["findings"]
+    assert (result.code, finding["code"]) == (3, "not-rendered")
+    return finding["evidence"]["diagnosis"]
+
+
+@pytest.mark.parametrize("path", ["charts/shop", "plain"])
+def test_set_with_too_many_elements_leaves_the_result_open(path):
+    write_files({"plain/web.yaml": deployment()})
+    elements = [{"name": f"a{number}"} for number in range(2001)]
+    deploy(application("{{name}}", {"path": path}), {"list": {"elements": elements}})
+
+    assert "2,000" in only_diagnosis(plan())
+
+
+def test_values_of_a_generator_that_refer_to_each_other_are_refused():
+    values = {"v0": "a"} | {f"v{n + 1}": f"{{{{values.v{n}}}}}" * 10 for n in range(12)}
+    deploy(application("a"), {"git": {"directories": [{"path": "charts/*"}], "values": values}})
+
+    assert "each other" in only_diagnosis(plan())
+
+
+def test_long_parameter_that_a_template_repeats_is_refused():
+    template = application("a", valuesObject={"text": "{{text}}" * 50_000})
+    deploy(template, {"list": {"elements": [{"text": "a" * 500_000}]}})
+
+    assert "32 MiB" in only_diagnosis(plan())
