@@ -168,7 +168,10 @@ def _correct_patch(case: Case) -> Advice:
 
 
 def _correct_deployer(case: Case) -> Advice:
-    return fix(f"Correct {case.the_error}.")
+    return fix(
+        f"Correct {case.the_error}. If it is about a file that is not deployed, list that under "
+        "exclude in .memqos.yaml."
+    )
 
 
 def _define_variable(_case: Case) -> Advice:
