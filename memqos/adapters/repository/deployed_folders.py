@@ -14,7 +14,7 @@ from memqos.errors import MemqosError
 from memqos.manifests.charts.chart import CHART_FILE
 from memqos.manifests.kinds import resembles_manifest
 from memqos.manifests.kustomizations.edits import Edited
-from memqos.manifests.kustomizations.fields import is_component
+from memqos.manifests.kustomizations.fields import KUSTOMIZATIONS, is_component
 from memqos.manifests.kustomizations.model import Kustomization
 from memqos.manifests.repository.inventory import Inventory
 
@@ -39,31 +39,38 @@ class FolderReader:
         except MemqosError:
             return None
         loader = KustomizationLoader(root, self._loaded[root])
-        if kustomization_files(directory):
+        selection = question.listing.selection
+        if kustomization_files(directory) and not selection:
             return loader.load_edited(directory, edits)
         paths = self._manifests(question, loader)
         # Without the dot, a name could be taken for a URL.
         resources = [f"./{os.path.relpath(path, directory)}" for path in paths]
-        return loader.load_listing(directory, resources, edits)
+        listing = loader.load_listing(directory, resources, edits)
+        listing.selection = selection
+        return listing
 
     def _manifests(self, folder: Edited, loader: KustomizationLoader) -> Iterator[str]:
         """Yield the files and kustomizations in a folder, as far as memqos can build them.
 
         Whatever is left out is still checked by itself.
         """
+        listing = folder.listing
         for directory, subdirectories, names in os.walk(folder.directory):
             path = os.path.normpath(directory)
-            is_skipped = CHART_FILE in names or self._inventory.is_excluded(path)
-            files = [] if is_skipped else kustomization_files(path)
-            if files and self._can_be_base(loader.load(path)):
+            # A glob selects single files, even from a chart or a kustomization.
+            is_chart = CHART_FILE in names and not listing.selection
+            is_kustomization = bool(kustomization_files(path)) and not listing.selection
+            is_skipped = is_chart or self._inventory.is_excluded(path)
+            if is_kustomization and not is_skipped and self._can_be_base(loader.load(path)):
                 yield path
-            if is_skipped or files:
+            if is_skipped or is_kustomization:
                 subdirectories.clear()
                 continue
-            subdirectories[:] = sorted(set(subdirectories) - {".git"}) if folder.recurses else []
-            for name in sorted(names):
+            subdirectories[:] = sorted(set(subdirectories) - {".git"}) if listing.recurses else []
+            for name in sorted(set(names) - {CHART_FILE, *KUSTOMIZATIONS}):
                 file = os.path.normpath(os.path.join(path, name))
-                if name.endswith(folder.extensions) and self._is_manifest(file, loader.root):
+                is_selected = listing.selects(os.path.relpath(file, folder.directory))
+                if is_selected and self._is_manifest(file, loader.root):
                     yield file
 
     def _can_be_base(self, item: Kustomization) -> bool:

@@ -88,7 +88,8 @@ class Kustomization:
         inputs: What it refers to.
         problems: Why it or a base must not be rendered, by message, in the order of discovery.
         distant_files: See `Original`.
-        is_listing: Whether the directory has no kustomization, and this lists its manifests.
+        is_listing: Whether memqos has made it, to list the manifests in the directory.
+        selection: The `Listing.selection`, if it lists only a part of them.
         changes_resources: Whether it or a base does more than list resources.
         needs_helm: Whether it or a base has a Helm chart.
         has_inline_content: Whether it or a base has more than `adds_no_content` allows.
@@ -104,9 +105,15 @@ class Kustomization:
     problems: dict[str, Cause] = Factory(dict)
     distant_files: dict[str, str] = Factory(dict)
     is_listing: bool = False
+    selection: str = ""
     changes_resources: bool = False
     needs_helm: bool = False
     has_inline_content: bool = False
+
+    @property
+    def extent(self) -> str:
+        """What it stands for: the path `real`, or else the selected part of that directory."""
+        return self.real + self.selection
 
     @property
     def is_all_remote(self) -> bool:

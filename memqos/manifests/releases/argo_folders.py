@@ -17,9 +17,10 @@ from memqos.formats.fields import list_at, lookup, text_at
 from memqos.formats.helm_values import merge, parse_values
 from memqos.manifests.files.facts import RepositoryFiles
 from memqos.manifests.kustomizations.edits import Edits
+from memqos.manifests.kustomizations.listing import Listing
 from memqos.manifests.releases.model import Cluster, Folder
 from memqos.manifests.releases.placeholders import has_placeholder, without_parameters
-from memqos.manifests.releases.source_paths import components_of
+from memqos.manifests.releases.source_paths import components_of, has_parameters
 
 
 _OWN_SERVER = "https://kubernetes.default"  # It can go on with ".svc", a domain or a port.
@@ -38,7 +39,12 @@ def read_folder(application: object, source: Mapping[str, Any], files: Repositor
     for file in overrides:
         with suppress(MemqosError):  # With an invalid file, Argo CD deploys nothing.
             source = merge(source, parse_values(files.read(file), file))
-    selects_files = any(lookup(source, "directory", key) for key in ("include", "exclude"))
+    listing = Listing(
+        extensions=(".yaml", ".yml", ".json"),
+        recurses=lookup(source, "directory", "recurse") is True,
+        include=text_at(source, "directory", "include"),
+        exclude=text_at(source, "directory", "exclude"),
+    )
     edits = kustomize_edits(source)
     components = components_of(without_parameters(source.get("kustomize")), path, files)
     destination = lookup(application, "spec", "destination")
@@ -49,10 +55,9 @@ def read_folder(application: object, source: Mapping[str, Any], files: Repositor
         edits=evolve(edits, components=tuple(components)),
         cluster=_cluster(destination),
         default_namespace=_known(text_at(destination, "namespace")),
-        recurses=lookup(source, "directory", "recurse") is True,
-        extensions=(".yaml", ".yml", ".json"),
+        listing=listing,
         override_files=overrides,
-        is_certain=not (selects_files or source.get("plugin") is not None),
+        is_certain=source.get("plugin") is None and not has_parameters(listing.selection),
     )
 
 
