@@ -68,6 +68,21 @@ def merge(base: Mapping[str, Any], override: Mapping[str, Any]) -> dict[str, Any
     return merged
 
 
+def not_in(defaults: Mapping[str, Any], values: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the values for which there is no default.
+
+    >>> not_in({"a": {"b": 1}, "c": None}, {"a": {"b": 2, "d": 3}, "c": 4})
+    {'a': {'d': 3}}
+    """
+    rest = {}
+    for key, value in values.items():
+        if key not in defaults:
+            rest[key] = value
+        elif isinstance(value, dict) and isinstance(defaults[key], dict):
+            rest[key] = not_in(defaults[key], value)
+    return rest
+
+
 def with_parameter(values: Mapping[str, Any], parameter: Parameter) -> Any:
     r"""Return the values after ``helm --set``.
 

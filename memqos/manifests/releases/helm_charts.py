@@ -24,6 +24,7 @@ from memqos.manifests.releases.model import (
     Release,
     ReleaseFieldError,
     ValuesFile,
+    ValuesInline,
     local_chart,
 )
 from memqos.manifests.releases.references import References
@@ -79,10 +80,8 @@ def _read_release(item: Declaration, files: RepositoryFiles, _mistakes: Mistakes
         strategy = text_at(entry, "valuesMerge")
         if strategy == "replace":
             layers = [inline]
-        elif strategy == "merge":  # The file wins.
-            layers.insert(0, inline)
         else:
-            layers.append(inline)
+            layers.append(ValuesInline(inline, has_file=bool(written), wins=strategy != "merge"))
     return Release(
         name=text_at(entry, "releaseName") or _DEFAULT_NAME,
         namespace=item.namespace or "default",
