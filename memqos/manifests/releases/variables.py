@@ -27,8 +27,11 @@ _SUBSTRING = re.compile(r":([0-9]{1,9})(?::([0-9]{1,9}))?")
 _TRIM = re.compile(r"(%%?|##?)([^*?\[$\\]+)")
 # /old/new replaces the first match, and //old/new all of them.
 _REPLACEMENT = re.compile(r"(//?)([^/$\\#%][^/$\\]*)/([^$\\]*)")
-# The end of a line that sets a size: "memory: 512Mi", or the value of a JSON patch.
-_SIZE_LINE = re.compile(r"""(?:memory|value)["']?: *["']?([0-9][\w.]*)""")
+# A size with a variable, as in "memory: ${SIZE}Mi", or likewise the value of a JSON patch.
+_WRITTEN_SIZE = re.compile(
+    r"""(?:memory|value)["']?: *["']?(?P<size>[0-9.]*\$\{(?P<name>\w+)[^\s,]*)"""
+)
+_SIZE = re.compile(r"""["']?([0-9][\w.]*)""")
 # A pull request can repeat a long value in many places, and again in each child.
 _MAX_GROWTH = 16 << 20
 
@@ -52,11 +55,23 @@ class Value(NamedTuple):
 
 
 class SubstitutedSize(NamedTuple):
-    """A size such as ``512Mi`` that a variable has supplied. Its default has no `value`."""
+    """A size such as ``512Mi`` that a variable has supplied.
+
+    Attributes:
+        size: The size.
+        variable: The name of the variable.
+        value: Its value, or None if the size is its default.
+        line: The line of the size in the text of its object.
+        owner: The namespace and the name of that object, once it is parsed.
+        field: Likewise, the `RawQuantity.field` of the size, if it is a request or limit.
+    """
 
     size: str
     variable: str
     value: Value | None
+    line: int
+    owner: tuple[str, str] = ("", "")
+    field: str = ""
 
 
 class Substituted(NamedTuple):
@@ -95,7 +110,6 @@ class Variables(NamedTuple):
         lines, sizes = [], []
         undefined: set[str] = set()
         remaining = len(text) + _MAX_GROWTH
-        replaced: list[str] = []
 
         def replacement(match: re.Match[str]) -> str:
             nonlocal remaining
@@ -107,14 +121,14 @@ class Variables(NamedTuple):
             remaining -= len(result)
             if remaining < 0:
                 raise InputError("its variables make an object too large")
-            replaced.extend(filter(None, [name]))
             return result
 
-        for line in text.split("\n"):
-            replaced.clear()
+        for number, line in enumerate(text.split("\n"), 1):
             lines.append(_VARIABLE.sub(replacement, line) if "$" in line else line)
-            if replaced and (size := _SIZE_LINE.search(lines[-1])):
-                sizes += [SubstitutedSize(size[1], name, self._value(name)) for name in replaced]
+            for written in _WRITTEN_SIZE.finditer(line) if lines[-1] != line else ():
+                if size := _SIZE.match(_VARIABLE.sub(replacement, written["size"])):
+                    name = written["name"]
+                    sizes.append(SubstitutedSize(size[1], name, self._value(name), number))
         return Substituted("\n".join(lines), sizes, undefined)
 
     def _value(self, name: str) -> Value | None:

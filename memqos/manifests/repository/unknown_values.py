@@ -20,7 +20,7 @@ from memqos.manifests.charts.chart import Chart
 from memqos.manifests.charts.contents import Contents
 from memqos.manifests.charts.keys import deciding_values
 from memqos.manifests.files.errors import Cause
-from memqos.manifests.files.facts import Facts, find_line
+from memqos.manifests.files.facts import Facts
 from memqos.manifests.gitops import FLUX_KUSTOMIZATION, HELM_RELEASE
 from memqos.manifests.kinds import POLICY_KINDS
 from memqos.manifests.kustomizations.output import split_objects
@@ -47,8 +47,8 @@ from memqos.manifests.releases.variables import (
     may_disable_substitution,
 )
 from memqos.manifests.repository.problems import Identity, Problem, render_problem
+from memqos.manifests.repository.size_origins import with_places
 from memqos.manifests.repository.targets import Target
-from memqos.manifests.tracing.written_text import SizeOrigin, definition_search, use_search
 
 
 # These have the size of a heap or a volume.
@@ -107,7 +107,7 @@ def _substituted_objects(
     result = variables.substitute(written)
     for document in parse(result.text.encode("utf-8", "replace")):
         if "${" not in result.text:
-            yield DeployedObject(document, document, sizes=result.sizes)
+            yield DeployedObject(document, document, sizes=with_places(result.sizes, document))
             continue
         item = Declaration(document.data, document.template or target.file, target.provenance)
         data = without_variables(document.data, keeps_defaults=True, size_fields=_OTHER_SIZES)
@@ -115,6 +115,7 @@ def _substituted_objects(
             namespace = namespace_without_variables(item.namespace)
             data = with_value(data, ("metadata", "namespace"), namespace)
         checked = as_installed(evolve(document, data=data), "")
+        sizes = with_places(result.sizes, checked)
         subject = Identity.of_object(item)._replace(replaces=item.file)
         problems = [
             render_problem(subject, undefined_variable(name, variables))
@@ -124,15 +125,13 @@ def _substituted_objects(
             known = without_unknown_sizes(data)
             if known != data and not problems:
                 problems = [_unknown_size(target, Cause.UNKNOWN_POLICY)]
-            yield DeployedObject(document, evolve(document, data=known), problems, result.sizes)
+            yield DeployedObject(document, evolve(document, data=known), problems, sizes)
         elif has_unknown_memory(data):
-            yield DeployedObject(document, None, problems or [_unknown_size(target)], result.sizes)
+            yield DeployedObject(document, None, problems or [_unknown_size(target)], sizes)
         else:
             # The sizes of a custom resource are checked as text, and there a variable is no error.
             has_pod = any(iterate_containers(data))
-            yield DeployedObject(
-                document, checked if has_pod else document, problems, result.sizes
-            )
+            yield DeployedObject(document, checked if has_pod else document, problems, sizes)
 
 
 def _undefined_sizes(item: Declaration, variables: Variables, result: Substituted) -> set[str]:
@@ -185,28 +184,8 @@ def without_installed_sizes(
     def is_repeated(block: ResourcesBlock) -> bool:
         owner, family = block.owner, target.provenance.route.family
         is_installed = owner is not None and (family, owner.name) in installed
-        is_substituted = any(
-            item.text in manifests.size_origins for item in block.amounts.values()
-        )
+        is_substituted = any(item.origin for item in block.amounts.values())
         is_applied = block.field.startswith(_VALUES_FIELDS if is_installed else _PATCHES_FIELD)
         return is_substituted and is_applied
 
     return evolve(manifests, amounts=tuple(filterfalse(is_repeated, manifests.amounts)))
-
-
-def size_origins(
-    facts: Facts, target: Target, sizes: Sequence[SubstitutedSize]
-) -> dict[str, SizeOrigin]:
-    """For each size that a variable has supplied, say which one, and where it is set."""
-    origins, root = {}, target.provenance.root
-    for size, name, value in sizes:
-        sentence = f"The size {size} is the default of the variable {name}."
-        if value:
-            search = definition_search(name, value.text)
-            found = find_line(search, value.files, root, facts)
-            place = f"{found.file}:{found.line}" if found else min(value.files[0])
-            sentence = f"The size {size} comes from the variable {name}, which is set in {place}."
-        release = target.identity.release
-        use = find_line(use_search(name), release.files, root, facts) if release else None
-        origins[size] = SizeOrigin(sentence, use)
-    return origins

@@ -49,7 +49,7 @@ class ReleaseValues(NamedTuple):
             for path, written in sources.items()
             for block in written
         ]
-        computed = (_memory_in(value_at(values, path)) for path in sources if not sources[path])
+        computed = (memory_in(value_at(values, path)) for path in sources if not sources[path])
         return cls(location, place, blocks, list(filter(None, computed)))
 
     @property
@@ -88,6 +88,7 @@ class ReleaseValues(NamedTuple):
         return template._replace(values={**template.values, **dict.fromkeys(self.files, named)})
 
 
-def _memory_in(block: object) -> Sizes:
+def memory_in(block: object) -> Sizes:
+    """Return the memory request and limit in a block of values."""
     texts = {side: amount_text(value_at(block, (side, "memory"))) for side in SIDES}
     return frozenset(((side, "memory"), text) for side, text in texts.items() if text)

@@ -5,20 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from functools import partial
-from typing import NamedTuple, Optional
-
-from memqos.reporting.findings import Location
+from typing import Optional
 
 
 #: Takes the text of a file, and returns the number of a line in it, or None.
 LineSearch = Callable[[str], Optional[int]]
-
-
-class SizeOrigin(NamedTuple):
-    """The sentence that says which variable has supplied a size, and the line that uses it."""
-
-    sentence: str
-    location: Location | None
 
 
 def patch_search(patch: str) -> LineSearch:
