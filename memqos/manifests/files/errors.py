@@ -36,6 +36,7 @@ class Cause(StrEnum):
     INVALID_OUTPUT = "invalid-output"  # One object of a release is invalid. The others count.
     PATCH = "invalid-patch"  # a patch of a deployer or of a post-renderer
     DEPLOYMENT = "deployed-folder"  # Something else keeps a deployer's folder from building.
+    TEMPLATE_PATCH = "template-patch"
     UNDEFINED_VARIABLE = "undefined-variable"
     # These must be corrected.
     REFUSED = "refused"  # The kustomization is unsafe or invalid.

@@ -21,6 +21,7 @@ from attrs import define
 
 from memqos.errors import InputError
 from memqos.formats.fields import list_at, lookup, map_strings, text_at
+from memqos.formats.helm_values import merge
 from memqos.manifests.files.facts import RepositoryFiles
 from memqos.manifests.releases.placeholders import without_parameters
 
@@ -61,11 +62,14 @@ def generate(spec: object, files: RepositoryFiles) -> tuple[list[Any], Any]:
 
 
 def generator_templates(spec: object) -> Iterator[Mapping[str, Any]]:
-    """Yield the templates with which single generators override the common one."""
+    """Yield the common template as each generator that has its own overrides it."""
+    common = lookup(spec, "template")
     for generator in list_at(spec, "generators"):
         for settings in generator.values() if isinstance(generator, dict) else ():
             if isinstance(template := lookup(settings, "template"), dict):
-                yield _without_empty_text(template)
+                yield merge(
+                    common if isinstance(common, dict) else {}, _without_empty_text(template)
+                )
 
 
 def _without_empty_text(template: Mapping[str, Any]) -> dict[str, Any]:

@@ -174,6 +174,10 @@ def _correct_deployer(case: Case) -> Advice:
     )
 
 
+def _move_to_template(_case: Case) -> Advice:
+    return fix("Set the chart and its values in spec.template instead, or accept this finding.")
+
+
 def _define_variable(_case: Case) -> Advice:
     return fix(
         "Correct the name, or define the variable under spec.postBuild.substitute in the Flux "
@@ -245,6 +249,9 @@ _EXPLANATIONS = {
         "Kustomize cannot apply a patch of its post-renderers",
     ),
     Cause.DEPLOYMENT: _Explanation(_correct_deployer, "that build failed"),
+    Cause.TEMPLATE_PATCH: _Explanation(
+        _move_to_template, for_release="memqos cannot apply its templatePatch"
+    ),
     Cause.UNDEFINED_VARIABLE: _Explanation(_define_variable),
     Cause.INVALID_OUTPUT: _Explanation(_correct_object, reason=Cause.INVALID_RELEASE),
 }

@@ -72,7 +72,7 @@ def test_each_matching_directory_is_an_element(is_go, name, path):
     [
         {"clusters": {}},
         ELEMENTS | {"selector": {"matchLabels": {"name": "a"}}},
-        {"list": ELEMENTS["list"] | {"template": {"metadata": {"name": "other"}}}},
+        {"list": ELEMENTS["list"] | {"template": {"metadata": {"labels": {"a": "b"}}}}},
         {"git": {"directories": [{"path": "elsewhere/*"}]}},
         {"git": {"directories": [{"path": "../*"}]}},
     ],
@@ -139,3 +139,31 @@ def test_long_parameter_that_a_template_repeats_is_refused():
     deploy(template, {"list": {"elements": [{"text": "a" * 500_000}]}})
 
     assert "32 MiB" in only_diagnosis(plan())
+
+
+def test_template_of_a_generator_sets_the_values_of_its_release():
+    own = application("own", valuesObject=limit("150Mi"))
+    deploy(application("{{name}}"), {"list": ELEMENTS["list"] | {"template": own}})
+
+    assert limits(plan())["own"] == 150
+
+
+def test_template_patch_that_can_set_values_keeps_the_release_from_rendering():
+    patch = "spec:\n  source:\n    helm:\n      valueFiles: {{ toJson .files }}\n"
+    deploy(application("{{ .name }}"), ELEMENTS, goTemplate=True, templatePatch=patch)
+
+    result = plan()
+
+    assert (result.code, list(unrendered(result).values())) == (3, ["template-patch"])
+    assert limits(result).keys().isdisjoint("ab")
+
+
+def test_template_patch_that_only_ignores_differences_leaves_a_folder_checked():
+    write_files({"plain/web.yaml": deployment()})
+    pointer = "/spec/template/spec/containers/0/resources"
+    patch = f"spec:\n  ignoreDifferences:\n  - jsonPointers: [{pointer}]\n"
+    deploy(application("{{name}}", {"path": "plain"}), ELEMENTS, templatePatch=patch)
+
+    result = plan()
+
+    assert (result.code, "unknown-kinds" in skipped(result)) == (0, False)
