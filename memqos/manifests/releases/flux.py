@@ -1,34 +1,29 @@
-"""Read a Flux HelmRelease, with the sources and ConfigMaps that it refers to.
+"""Read a Flux HelmRelease, with the sources that it refers to.
 
-Source: ``ChartValuesFromReferences`` in fluxcd/pkg, ``GetReleaseName`` and ``ShortenName`` in
-helm-controller, and the chart builders of source-controller.
+Source: ``GetReleaseName`` and ``ShortenName`` in helm-controller, and the chart builders of
+source-controller.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
 from hashlib import sha256
-from typing import Any
 
 from memqos.errors import InputError
 from memqos.formats.fields import list_at, lookup, text_at
-from memqos.formats.helm_values import Parameter, value_at
 from memqos.manifests.downloads.remote_chart import RemoteChart
 from memqos.manifests.files.facts import RepositoryFiles
 from memqos.manifests.kustomizations.edits import Edits, inline_patches
-from memqos.manifests.names import PLACEHOLDER
 from memqos.manifests.releases.deployer import Deployer, ReadRelease, failing
+from memqos.manifests.releases.flux_values import find_values, referenced_text, value_layers
 from memqos.manifests.releases.model import (
     Declaration,
-    Layer,
     Mistakes,
     OutOfScopeError,
     Release,
-    ReleaseFieldError,
     ValuesFile,
-    ValuesText,
     local_chart,
     undefined_variable,
 )
@@ -36,23 +31,16 @@ from memqos.manifests.releases.placeholders import (
     namespace_without_variables,
     variables_in_sizes,
     without_variables,
-    yaml_without_variables,
 )
-from memqos.manifests.releases.references import References, without_hash
+from memqos.manifests.releases.references import References
 from memqos.manifests.releases.value_fields import (
     FLUX_BETA_FIELDS,
     FLUX_FIELDS,
     misplaced_values,
-    reference_errors,
 )
 from memqos.manifests.releases.variables import disables_substitution
 
 
-#: The configuration with which Kustomize updates the names in ``valuesFrom``.
-NAME_REFERENCE = (
-    "{nameReference: [{kind: ConfigMap, fieldSpecs: "
-    "[{kind: HelmRelease, path: spec/valuesFrom/name}]}]}"
-)
 _MAX_NAME_LENGTH = 53
 _HASH_LENGTH = 12
 
@@ -105,17 +93,17 @@ def _read_release(
     ]
     target_namespace = text_at(spec, "targetNamespace")
     name = text_at(spec, "releaseName") or "-".join(filter(None, (target_namespace, item.name)))
-    config_maps = [
-        _config_map(entry, item, references, mistakes) for entry in list_at(spec, "valuesFrom")
+    holders = [
+        find_values(entry, item, references, mistakes) for entry in list_at(spec, "valuesFrom")
     ]
     return Release(
         name=_shorten(without_variables(name)),
         namespace=namespace_without_variables(target_namespace or item.namespace) or "default",
         chart=chart,
-        layers=(*values_files, *_value_layers(item, config_maps)),
+        layers=(*values_files, *value_layers(item, holders)),
         replaces_defaults=bool(values_files),
-        config_maps=tuple(filter(None, config_maps)),
-        lacks_values=None in config_maps,
+        holders=tuple(filter(None, holders)),
+        lacks_values=None in holders,
         follows_lock=True,
         edits=Edits.of(patches=without_variables(_post_renderer_patches(spec))),
     )
@@ -132,9 +120,9 @@ def _undefined_sizes(item: Declaration, references: References) -> Iterator[Inpu
     owners = [(item, [lookup(spec, "values"), _post_renderer_patches(spec)])]
     for entry in list_at(spec, "valuesFrom"):
         with suppress(OutOfScopeError):
-            if config_map := references.find(entry, item):
+            if holder := references.find(entry, item):
                 key = text_at(entry, "targetPath").rpartition(".")[2]
-                owners.append((config_map, [{key: _referenced_text(entry, config_map)}]))
+                owners.append((holder, [{key: referenced_text(entry, holder)}]))
     for owner, values in owners:
         variables = owner.provenance.route.variables
         if variables is None or disables_substitution(owner.body):
@@ -185,90 +173,6 @@ def _require(reference: object, referrer: Declaration, references: References) -
     if found := references.find(reference, referrer):
         return found
     raise OutOfScopeError("the chart's source is not among the manifests")
-
-
-def _config_map(
-    entry: object, item: Declaration, references: References, mistakes: Mistakes
-) -> Declaration | None:
-    """Return the ConfigMap for an item of ``valuesFrom``, or None if its values are unknown."""
-    if errors := list(reference_errors(entry)):
-        mistakes += errors
-        return None
-    if text_at(entry, "kind") != "ConfigMap" or "${" in _values_key(entry):
-        return None
-    name = text_at(entry, "name")
-    field = f"spec.valuesFrom.{without_hash(name)}"
-    if references.has_renamed(entry, item):
-        message = (
-            f"Kustomize changes the name of the ConfigMap {name}, but not the name in valuesFrom. "
-            f"Save {NAME_REFERENCE} in a file, and list that under configurations in the "
-            "release's kustomization.yaml"
-        )
-        mistakes.append(ReleaseFieldError(f"{field}.name", message))
-        return None
-    config_map = references.find(entry, item)
-    # Something in the cluster can fill an empty ConfigMap.
-    has_data = config_map is not None and bool(config_map.body.get("data"))
-    is_required = lookup(entry, "optional") is not True
-    if has_data and is_required and _referenced_text(entry, config_map) is None:
-        message = (
-            f"the ConfigMap {name} has no text under {_values_key(entry)}. Set valuesKey to the "
-            "key that has the values"
-        )
-        mistakes.append(ReleaseFieldError(f"{field}.valuesKey", message))
-    return config_map
-
-
-def _value_layers(item: Declaration, config_maps: Sequence[Declaration | None]) -> Iterator[Layer]:
-    """Yield the layers, given the object for each item of ``valuesFrom`` that is a ConfigMap."""
-    inline = _inline_values(item)
-    parameters = []
-    for entry, config_map in zip(list_at(item.body, "spec", "valuesFrom"), config_maps):
-        text = _text_without_variables(entry, config_map)
-        if target_path := text_at(entry, "targetPath"):
-            if text is not None or lookup(entry, "optional") is not True:
-                parameters.append(
-                    _parameter(target_path, PLACEHOLDER if text is None else text, entry)
-                )
-                yield parameters[-1]
-        elif text is not None:
-            name = without_hash(text_at(entry, "name"))
-            yield ValuesText(text, f"the values in its ConfigMap {name}")
-    yield inline
-    # Flux also writes a value with a path into the inline values, if they have that path.
-    yield from (item for item in parameters if value_at(inline, item.path()) is not None)
-
-
-def _inline_values(item: Declaration) -> Mapping[str, Any]:
-    values = lookup(item.body, "spec", "values")
-    if not disables_substitution(item.body):
-        values = without_variables(values, keeps_defaults=True)
-    return values if isinstance(values, dict) else {}
-
-
-def _text_without_variables(entry: object, config_map: Declaration | None) -> str | None:
-    text = _referenced_text(entry, config_map)
-    if config_map is None or text is None or disables_substitution(config_map.body):
-        return text
-    replace_unknown = without_variables if text_at(entry, "targetPath") else yaml_without_variables
-    return replace_unknown(text)
-
-
-def _referenced_text(entry: object, config_map: Declaration | None) -> str | None:
-    """Return the text for an item of ``valuesFrom``, or None if only the cluster has it."""
-    text = lookup(config_map.body, "data", _values_key(entry)) if config_map else None
-    return text if isinstance(text, str) else None
-
-
-def _values_key(entry: object) -> str:
-    return text_at(entry, "valuesKey") or "values.yaml"
-
-
-def _parameter(path: str, text: str, entry: Mapping[str, Any]) -> Parameter:
-    is_quoted = text[:1] in ("'", '"') and text.endswith(text[0])
-    if is_quoted:
-        return Parameter(path, text.strip("'\""), is_string=True)
-    return Parameter(path, text, is_string=entry.get("literal") is True)
 
 
 def _shorten(name: str) -> str:

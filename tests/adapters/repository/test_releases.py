@@ -8,7 +8,7 @@ import pytest
 from memqos.adapters import PlanOptions, plan_repository
 from memqos.adapters.repository.chart_store import ChartStore
 from memqos.manifests.downloads.remote_chart import RemoteChart
-from memqos.manifests.releases.flux import NAME_REFERENCE
+from memqos.manifests.releases.flux_values import NAME_REFERENCE
 from memqos.manifests.repository.explanations import (
     DOWNLOAD_AGAIN,
     DOWNLOAD_CHARTS,
