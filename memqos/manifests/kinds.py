@@ -9,6 +9,8 @@ from memqos.base.wording import nearest
 
 #: The kinds that restrict the requests and limits of the pods in their namespace.
 POLICY_KINDS = ("LimitRange", "ResourceQuota")
+#: The kinds that hold text for other objects, such as the values of a release.
+DATA_KINDS = ("ConfigMap", "Secret")
 _CORE = ""
 _SUPPORTED_KINDS = {
     "Pod": (_CORE,),

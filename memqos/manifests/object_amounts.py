@@ -24,7 +24,7 @@ from memqos.manifests.amounts import (
     ResourcesBlock,
     find_resources,
 )
-from memqos.manifests.kinds import is_supported
+from memqos.manifests.kinds import DATA_KINDS, is_supported
 from memqos.manifests.objects import APIObject, iterate_containers
 from memqos.manifests.pod import Container, Pod
 from memqos.manifests.pod_spec import resource_errors
@@ -40,7 +40,7 @@ def find_blocks(
     item: APIObject, source: str, document: Document, *, is_rendered: bool
 ) -> tuple[ResourcesBlock, ...]:
     """Return the blocks under any key of an object. `source` is the name of its file."""
-    if is_rendered and item.kind in ("ConfigMap", "Secret"):
+    if is_rendered and item.kind in DATA_KINDS:
         return ()  # It repeats the files that it was generated from.
     body = {**item.body, "status": None}  # The status repeats the spec.
     return tuple(

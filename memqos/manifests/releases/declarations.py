@@ -9,6 +9,7 @@ from contextlib import suppress
 from memqos.errors import InputError
 from memqos.formats.documents import Document
 from memqos.formats.fields import lookup
+from memqos.manifests.kinds import DATA_KINDS
 from memqos.manifests.objects import APIObject, iterate_objects
 from memqos.manifests.releases import argo, flux, flux_folders
 from memqos.manifests.releases.deployer import Deployer
@@ -43,10 +44,11 @@ def _is_wanted(item: APIObject, provenance: Provenance) -> bool:
     # An object with a UID was read from a cluster, which shows its real pods.
     if item.qualified_kind not in _KINDS or item.metadata.get("uid"):
         return False
-    # The ConfigMaps of charts are many and large, and hardly ever hold Helm values.
-    if item.qualified_kind == "ConfigMap" and provenance.is_chart:
-        data = item.body.get("data")
-        return isinstance(data, dict) and any("values" in str(key) for key in data)
+    # The ConfigMaps and Secrets of charts are many and large, and hardly ever hold Helm values.
+    if item.qualified_kind in DATA_KINDS and provenance.is_chart:
+        sections = (item.body.get("data"), item.body.get("stringData"))
+        keys = (key for section in sections if isinstance(section, dict) for key in section)
+        return any("values" in str(key) for key in keys)
     return True
 
 

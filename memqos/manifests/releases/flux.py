@@ -14,10 +14,16 @@ from hashlib import sha256
 from memqos.errors import InputError
 from memqos.formats.fields import list_at, lookup, text_at
 from memqos.manifests.downloads.remote_chart import RemoteChart
-from memqos.manifests.files.facts import RepositoryFiles
+from memqos.manifests.files.facts import Facts, RepositoryFiles
+from memqos.manifests.kinds import DATA_KINDS
 from memqos.manifests.kustomizations.edits import Edits, inline_patches
 from memqos.manifests.releases.deployer import Deployer, ReadRelease, failing
-from memqos.manifests.releases.flux_values import find_values, referenced_text, value_layers
+from memqos.manifests.releases.flux_values import (
+    find_holder,
+    gets_variables,
+    referenced_text,
+    value_layers,
+)
 from memqos.manifests.releases.model import (
     Declaration,
     Mistakes,
@@ -49,7 +55,7 @@ def _releases(
     item: Declaration, references: References, files: RepositoryFiles
 ) -> list[ReadRelease]:
     # The release is still rendered, because its other pods do not depend on such a variable.
-    undefined = map(failing, _undefined_sizes(item, references))
+    undefined = map(failing, _undefined_sizes(item, references, files.facts))
     return [*undefined, partial(_read_release, item, references, files)]
 
 
@@ -57,7 +63,7 @@ HELM_RELEASE = Deployer(
     "HelmRelease.helm.toolkit.fluxcd.io",
     _releases,
     referenced_kinds=(
-        "ConfigMap",
+        *DATA_KINDS,
         "HelmChart.source.toolkit.fluxcd.io",
         "HelmRepository.source.toolkit.fluxcd.io",
         "OCIRepository.source.toolkit.fluxcd.io",
@@ -94,7 +100,8 @@ def _read_release(
     target_namespace = text_at(spec, "targetNamespace")
     name = text_at(spec, "releaseName") or "-".join(filter(None, (target_namespace, item.name)))
     holders = [
-        find_values(entry, item, references, mistakes) for entry in list_at(spec, "valuesFrom")
+        find_holder(entry, item, references, files.facts, mistakes)
+        for entry in list_at(spec, "valuesFrom")
     ]
     return Release(
         name=_shorten(without_variables(name)),
@@ -114,21 +121,24 @@ def _post_renderer_patches(spec: object) -> list[object]:
     return [patch for item in settings for patch in inline_patches(item)]
 
 
-def _undefined_sizes(item: Declaration, references: References) -> Iterator[InputError]:
+def _undefined_sizes(
+    item: Declaration, references: References, facts: Facts
+) -> Iterator[InputError]:
     """Yield an error for each variable that gets no value, and is in a size of its values."""
     spec = item.body.get("spec")
-    owners = [(item, [lookup(spec, "values"), _post_renderer_patches(spec)])]
+    owners = []
+    if not disables_substitution(item.body):
+        owners.append((item, [lookup(spec, "values"), _post_renderer_patches(spec)]))
     for entry in list_at(spec, "valuesFrom"):
         with suppress(OutOfScopeError):
-            if holder := references.find(entry, item):
+            holder = find_holder(entry, item, references, facts, [])
+            if holder and gets_variables(entry, holder):
                 key = text_at(entry, "targetPath").rpartition(".")[2]
                 owners.append((holder, [{key: referenced_text(entry, holder)}]))
     for owner, values in owners:
-        variables = owner.provenance.route.variables
-        if variables is None or disables_substitution(owner.body):
-            continue
-        for name in sorted(filter(variables.leaves_undefined, variables_in_sizes(values))):
-            yield undefined_variable(name, variables)
+        if variables := owner.provenance.route.variables:
+            for name in sorted(filter(variables.leaves_undefined, variables_in_sizes(values))):
+                yield undefined_variable(name, variables)
 
 
 def _chart_template(item: Declaration, references: References) -> tuple[Declaration, object]:

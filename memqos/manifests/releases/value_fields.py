@@ -12,6 +12,7 @@ from memqos.base.wording import join_words, nearest
 from memqos.formats.fields import text_at
 from memqos.formats.helm_values import Path, spell
 from memqos.manifests.charts.markers import memory_blocks
+from memqos.manifests.kinds import DATA_KINDS
 from memqos.manifests.names import PLACEHOLDER
 from memqos.manifests.releases.model import ReleaseFieldError
 from memqos.manifests.releases.placeholders import without_variables
@@ -37,7 +38,7 @@ ARGO_FIELDS: ValueFields = {
 _TYPE_NAMES: Mapping[type, str] = {dict: "a mapping", list: "a list", str: "a string"}
 # These can have sizes or values too, but for another tool, or as a record of an earlier run.
 _UNRELATED_FIELDS = ("postRenderers", "kustomize", "plugin", "status", "operation")
-_REFERENCE_KINDS = ("ConfigMap", "Secret", PLACEHOLDER)
+_REFERENCE_KINDS = (*DATA_KINDS, PLACEHOLDER)
 _REFERENCE_FIELDS = ("kind", "name", "valuesKey", "targetPath", "optional", "literal")
 
 

@@ -2,7 +2,7 @@
 
 A problem that a correct repository can have becomes a finding, which the user can accept. Any
 other must be corrected or excluded, and becomes a note. Both leave the result open. The message of
-a tool can have secrets, so only a `verbose` report quotes it.
+a tool can have secrets, so only a `verbose` report quotes it, unless the tool has got a Secret.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import NamedTuple
 from attrs import evolve
 
 from memqos.base.wording import join_words, sentence
-from memqos.errors import MissingDependencyError, redact_urls
+from memqos.errors import MemqosError, MissingDependencyError, redact_urls
 from memqos.manifests.files.errors import (
     MISSING_DEPENDENCY,
     Cause,
@@ -69,7 +69,8 @@ class Case(NamedTuple):
     @property
     def the_error(self) -> str:
         """What advice calls the error of the tool."""
-        return "the error" if self.verbose else "the error that -v shows"
+        is_shown_now_or_never = self.verbose or self.problem.can_quote_secret
+        return "the error" if is_shown_now_or_never else "the error that -v shows"
 
     @property
     def needs_helm(self) -> bool:
@@ -281,7 +282,8 @@ def as_finding(case: Case) -> Finding:
         location=location,
         evidence=evidence,
         leaves_open=not subject.is_all_remote,
-        has_generic_diagnosis=bool(_tool_message(problem)) and not case.verbose,
+        has_generic_diagnosis=bool(_tool_message(problem))
+        and not (case.verbose or problem.can_quote_secret),
         former_subject=subject.replaces,
         may_hide_reason=problem.cause is Cause.DEPENDENCY and not case.has_downloads,
     )
@@ -313,15 +315,27 @@ def _message(case: Case) -> str:
 def _diagnosis(case: Case) -> str:
     """Describe an error in memqos' own words, or with `verbose`, in those of the tool."""
     cause, error, quote = case.problem.cause, case.problem.error, _tool_message(case.problem)
+    if case.problem.can_quote_secret:
+        return (
+            f"{_failure_without_quote(error)}. memqos does not print the error, because it can "
+            "quote values from a Secret. To see it, run helm template with the release's values"
+        )
     if quote and case.verbose and case.subject.release and cause is Cause.HELM:
         return f"Helm reports: {quote}"
     if case.verbose or not quote:
         return str(error)
     if case.subject.is_release:
         return _EXPLANATIONS[cause].for_release
-    if not (cause is Cause.HELM and isinstance(error, RenderError)):
-        return _EXPLANATIONS[cause].because
-    places = ", called from ".join(f"{item.file}:{item.line}" for item in error.templates)
+    if cause is Cause.HELM and isinstance(error, RenderError):
+        return _failure_without_quote(error)
+    return _EXPLANATIONS[cause].because
+
+
+def _failure_without_quote(error: MemqosError) -> str:
+    if isinstance(error, ReleaseFieldError):
+        return f"the error is in {error.field}"
+    templates = error.templates if isinstance(error, RenderError) else ()
+    places = ", called from ".join(f"{item.file}:{item.line}" for item in templates)
     return f"Helm failed at {places}" if places else "Helm rejected the chart"
 
 
@@ -349,6 +363,8 @@ def as_note(case: Case) -> Note:
 
 def _details(case: Case) -> str:
     problem, error = case.problem, case.problem.error
+    if problem.can_quote_secret:
+        return _diagnosis(case)
     if isinstance(error, ToolError):
         if case.verbose:
             return f"{error}. {error.tool} reports: {error.tool_message}"

@@ -20,6 +20,13 @@ _SCOPE = (
     *(Cause.NOT_DOWNLOADED, Cause.ELSEWHERE, Cause.UNKNOWN_SIZE, Cause.UNKNOWN_POLICY),
     *(Cause.ASSUMED_LOCAL, Cause.VALUES_IN_CLUSTER),
 )
+# The errors for these are about a chart itself, whatever its values are.
+_WITHOUT_VALUES = (
+    Cause.DEPENDENCY,
+    Cause.DEPENDENCY_VERSION,
+    Cause.OUTGROWN_LOCK,
+    Cause.MISSING_API,
+)
 
 
 class Identity(NamedTuple):
@@ -76,6 +83,7 @@ class Problem(NamedTuple):
         command: Shows the error of the tool, or renders the subject without memqos' precautions.
         invalid_field: For an invalid object in the output of a tool, see `Note.invalid_field`.
         location: The line of a `WrittenError`, once it has been found.
+        has_secrets: See `Route.has_secrets`.
     """
 
     cause: Cause
@@ -84,6 +92,7 @@ class Problem(NamedTuple):
     command: Command | None = None
     invalid_field: tuple[str, str] | None = None
     location: Location | None = None
+    has_secrets: bool = False
 
     @classmethod
     def of(cls, cause: Cause, detail: str, subject: Identity | None = None) -> Problem:
@@ -99,6 +108,11 @@ class Problem(NamedTuple):
     def is_scope(self) -> bool:
         """Whether the input lacks what memqos would need. That leaves nothing open."""
         return self.cause in _SCOPE
+
+    @property
+    def can_quote_secret(self) -> bool:
+        """Whether the `error` can have values from a Secret, and must never be printed."""
+        return self.has_secrets and self.cause not in _WITHOUT_VALUES
 
     @property
     def is_acceptable(self) -> bool:

@@ -9,6 +9,7 @@ from attrs import evolve
 
 from memqos.formats.helm_values import Path, spell, value_at
 from memqos.manifests.amounts import ResourcesBlock, Sizes
+from memqos.manifests.kinds import DATA_KINDS
 from memqos.manifests.tracing.patches import Patch
 from memqos.manifests.tracing.templates import NamedPaths, Template
 from memqos.manifests.tracing.written_sizes import Whereabouts
@@ -63,7 +64,7 @@ class ReleaseValues(NamedTuple):
             return True
         if source.wrong_keys and source.line is None:
             # Its only size is under a wrong key, so it is not among the `blocks`.
-            if source.owner is None or source.owner.kind == "ConfigMap":
+            if source.owner is None or source.owner.kind in DATA_KINDS:
                 return source.source in self.place.files
             return source.owner.name == self.place.name and self.place.includes(source.source)
         return any(

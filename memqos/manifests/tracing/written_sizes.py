@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 
 from memqos.formats.helm_values import Path, spell, value_at
 from memqos.manifests.amounts import ResourcesBlock
+from memqos.manifests.kinds import DATA_KINDS
 from memqos.manifests.wrong_keys import SIDES, amount_text
 
 
@@ -82,7 +83,7 @@ def _likeness(block: ResourcesBlock, place: Whereabouts, text: str) -> tuple[int
     mentions = [number for number, line in enumerate(lines) if place.name and name.search(line)]
     directories = [file.split("/")[:-1] for file in (block.source, place.files[0])]
     owner = block.owner
-    is_in_other_object = owner and owner.kind != "ConfigMap" and owner.name != place.name
+    is_in_other_object = owner and owner.kind not in DATA_KINDS and owner.name != place.name
     return (
         block.source in place.files,
         not is_in_other_object,

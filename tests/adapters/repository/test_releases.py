@@ -8,7 +8,7 @@ import pytest
 from memqos.adapters import PlanOptions, plan_repository
 from memqos.adapters.repository.chart_store import ChartStore
 from memqos.manifests.downloads.remote_chart import RemoteChart
-from memqos.manifests.releases.flux_values import NAME_REFERENCE
+from memqos.manifests.releases.flux_values import name_reference
 from memqos.manifests.repository.explanations import (
     DOWNLOAD_AGAIN,
     DOWNLOAD_CHARTS,
@@ -478,7 +478,7 @@ def test_advice_for_a_renamed_config_map_works_in_a_shared_base(configurations, 
     write_files(
         {
             "apps/kustomization.yaml": to_yaml(base),
-            "apps/names.yaml": NAME_REFERENCE,
+            "apps/names.yaml": name_reference("ConfigMap"),
             "dev/kustomization.yaml": "resources: [../apps]",
             "prod/kustomization.yaml": "{resources: [../apps], namePrefix: prod-}",
         }
