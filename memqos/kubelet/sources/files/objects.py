@@ -21,7 +21,11 @@ from memqos.formats.talos import installer_tag
 from memqos.kubelet.sources.files.clusters import stated_version, tool_defaults
 from memqos.kubelet.sources.files.distribution_formats import extract, require_one_pool
 from memqos.kubelet.sources.files.document_fields import Field
-from memqos.kubelet.sources.files.talos_formats import deleted_sections, unrelated_talos_patch
+from memqos.kubelet.sources.files.talos_formats import (
+    deleted_sections,
+    starts_machine_config,
+    unrelated_talos_patch,
+)
 from memqos.kubelet.sources.files.talos_kernel import read_pool_settings
 from memqos.kubelet.sources.settings.fragment import KUBEADM_KINDS, ConfigFragment
 from memqos.kubelet.sources.settings.merging import apply_overlay, reserialize
@@ -77,7 +81,7 @@ def extract_settings(
     configs = _with_config_maps(configs, objects)
     configs = _without_empty_pools(configs)
     config = _combine(configs) if configs else tool_defaults(objects)
-    if config is None and follows_talos:
+    if config is None and (follows_talos or starts_machine_config(objects)):
         config = unrelated_talos_patch(objects)  # A patch need not be about kubelet at all.
     if config is None:
         return None

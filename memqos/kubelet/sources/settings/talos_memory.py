@@ -19,9 +19,9 @@ from memqos.formats.fields import lookup
 class TalosMemory(NamedTuple):
     """What a source says about the memory that Talos reserves. Other sources say nothing."""
 
-    is_talos: bool
+    is_machine_config: bool  # or a patch for one
     installer_release: TalosVersion | None  # from the tag of the installer image
-    default_amount: object  # the quantity for the machine's type; None if the type is unknown
+    default_amount: str | None  # the quantity for the machine's type; None if the type is unknown
     has_workload_resources: bool  # whether there is a WorkloadResourceConfig
     configured_amount: str | None  # its reserved.memory
     has_kubepods_limit: bool  # whether it limits the memory of pods
@@ -40,6 +40,10 @@ class TalosMemory(NamedTuple):
         release = self.release
         return release is not None and talos_has(release, TalosFeature.WORKLOAD_RESOURCES)
 
+    def adds_memory(self, stated: object) -> bool:
+        """Return whether Talos supplies the memory that the user's ``systemReserved`` omits."""
+        return self.is_machine_config and (self.fills_missing_memory or not stated)
+
     def apply_to(self, reserved: dict[str, Any], stated: Mapping[str, Any]) -> dict[str, Any]:
         """Return the ``systemReserved`` that kubelet gets, without memory if that is unknown.
 
@@ -48,8 +52,7 @@ class TalosMemory(NamedTuple):
         if self.has_kubepods_limit:
             return {name: amount for name, amount in reserved.items() if name != "memory"}
         memory = self.configured_amount or self.default_amount
-        if memory and self.fills_missing_memory:
-            # This amount replaces the default memory, but not the memory that the user states.
+        if memory and self.adds_memory(stated):
             return {**reserved, "memory": memory, **stated}
         return reserved
 
@@ -62,7 +65,7 @@ class TalosMemory(NamedTuple):
                 "the WorkloadResourceConfig sets memory, so only the running kubelet knows the "
                 "reservation. Do not add systemReserved.memory, because Talos can then reject it"
             )
-        may_use_default = self.is_talos and self.default_amount and not self.configured_amount
+        may_use_default = self.default_amount and not self.configured_amount
         if not may_use_default:
             return None
         assumption = f"memqos assumes the Talos default of {self.default_amount}"
