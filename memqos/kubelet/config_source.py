@@ -11,6 +11,7 @@ from memqos.base.distributions import TALOS, UPSTREAM, Distribution
 from memqos.base.versions import TalosVersion
 from memqos.kubelet.faults import DecodeFault, FlagFault, NextStart
 from memqos.kubelet.talos_hugepages import PoolSetting
+from memqos.kubelet.talos_resources import TalosResources
 from memqos.reporting.findings import Location
 from memqos.reporting.missing_inputs import MissingInput
 
@@ -39,11 +40,9 @@ class SourceFacts:
         possible_config_dir: A node's directory of drop-ins, which only unseen flags could name.
         added_reservations: The fields among ``systemReserved``, ``kubeReserved`` and
             ``evictionHard`` that come from a provisioning tool, unless stated.
-        has_workload_resources: Whether the source has a WorkloadResourceConfig of Talos 1.15.
-        has_kubepods_limit: Whether that document limits the memory of pods,
-            which makes the memory in ``systemReserved`` unknown.
         talos_settings: The fields that a Talos machine configuration or patch gives to kubelet.
             None for any other source, including the files that Talos generates.
+        talos_flags: The names of the flags in ``extraArgs`` of such a source.
         talos_version: The release in the installer image of such a source, if it has one. After
             parsing, it is at least the first release that has all of the source's documents.
         talos_pools: The settings of hugepages in such a source.
@@ -73,9 +72,8 @@ class SourceFacts:
     missing_config_dir: str | None = None
     possible_config_dir: str | None = None
     added_reservations: tuple[str, ...] = ()
-    has_workload_resources: bool = False
-    has_kubepods_limit: bool = False
     talos_settings: Mapping[str, Any] | None = None
+    talos_flags: frozenset[str] = frozenset()
     talos_version: TalosVersion | None = None
     talos_pools: tuple[PoolSetting, ...] = ()
     faults: tuple[DecodeFault, ...] = ()
@@ -129,6 +127,7 @@ class ConfigSource(SourceFacts):
         lacks_main_file: Whether the input has only flags for a file that was not supplied.
         lacks_flag_file: Whether one of the unread files can add flags.
         existing_fields: The Memory QoS fields that the node has already, with the same value.
+        talos_resources: The WorkloadResourceConfig and the CPUPartitionConfig of Talos.
         talos_fragment: The unflattened form of a Talos machine configuration or patch, from
             `parse_kubelet`. Merging a later patch needs it to tell the user's values from Talos'
             defaults. Its class is `ConfigFragment`, which would be a circular import here.
@@ -150,6 +149,7 @@ class ConfigSource(SourceFacts):
     lacks_main_file: bool = False
     lacks_flag_file: bool = False
     existing_fields: frozenset[str] = frozenset()
+    talos_resources: TalosResources = Factory(TalosResources)
     talos_fragment: SourceFacts | None = None
 
     @property

@@ -121,6 +121,9 @@ def capacity_errors(
         for resource, capacity in (hugepages or {}).items()
         if reserved.get(resource, 0) > capacity
     }
+    if config.source.talos_resources.pods_limit:
+        problem = pods_limit_problem(config, capacity_bytes)
+        return problems | {"memory": problem} if problem else problems
     if capacity_bytes is None:
         return problems
     memory = allocatable_reservation(config, capacity_bytes, hugepages).get("memory")
@@ -130,6 +133,35 @@ def capacity_errors(
             f"but the node has {format_bytes(capacity_bytes)}."
         )
     return problems
+
+
+def pods_limit_bytes(config: KubeletConfig, capacity_bytes: int | None) -> int | None:
+    """Return the limit that Talos sets for kubepods, or None if it is unset or unknown.
+
+    Talos then reserves the rest of the machine's memory, which `config` does not show.
+    """
+    limit = config.source.talos_resources.pods_limit
+    return limit.resolve(capacity_bytes) if limit else None
+
+
+def pods_limit_problem(config: KubeletConfig, capacity_bytes: int | None) -> str | None:
+    """Say why Talos cannot derive a reservation from its limit for kubepods, if it cannot."""
+    limit = pods_limit_bytes(config, capacity_bytes)
+    if limit is None:
+        return None
+    threshold = eviction_threshold_bytes(config.memory_available, capacity_bytes or 0)
+    if capacity_bytes is not None and limit > capacity_bytes:
+        problem = f"but the node has {format_bytes(capacity_bytes)}"
+    elif limit == 0:
+        problem = "because reserved.memory takes all of the node's memory"
+    elif limit < threshold:
+        problem = f"which is below the hard eviction threshold of {format_bytes(threshold)}"
+    else:
+        return None
+    return (
+        f"The WorkloadResourceConfig limits kubepods to {format_bytes(limit)}, {problem}. "
+        "Talos cannot build kubelet's configuration from that."
+    )
 
 
 def reservation_bytes(amounts: Mapping[str, str]) -> int:

@@ -9,6 +9,7 @@ from attrs import evolve
 from memqos.base.distributions import TALOS
 from memqos.kubelet.config import may_be_static
 from memqos.kubelet.sources.flags.conversion import flag_name, format_flag
+from memqos.kubelet.talos_resources import PODS_LIMIT, WORKLOAD_KIND
 from memqos.placement.platforms import current_reservation
 from memqos.placement.settings import where_to_set
 from memqos.placement.site import Site
@@ -36,6 +37,8 @@ def place_reservation(advice: Advice, change: ReservationChange, site: Site) -> 
     equal the sum of ``systemReserved``, ``kubeReserved`` and ``evictionHard``.
     """
     setting, value, distribution = change.name, change.value, site.distribution
+    if site.config and site.config.source.talos_resources.pods_limit and setting != "evictionHard":
+        return _place_beside_pods_limit(advice, change)
     place, steps = where_to_set(setting, site), list(advice.steps)
     effects = [*advice.side_effects, _effect(change)]
     text = advice.explanation
@@ -80,6 +83,23 @@ def place_reservation(advice: Advice, change: ReservationChange, site: Site) -> 
         side_effects=tuple(effects),
         setting=None,
     )
+
+
+def _place_beside_pods_limit(advice: Advice, change: ReservationChange) -> Advice:
+    """Redirect a change to the limit from which Talos derives the only reservation."""
+    direction = "raise" if change.is_lower else "lower"
+    place = (
+        "Talos rejects memory in systemReserved and kubeReserved on this node, because it "
+        f"reserves all memory beyond the limit for kubepods. Instead, {direction} {PODS_LIMIT} in "
+        f"the {WORKLOAD_KIND}."
+    )
+    effects = [*advice.side_effects, _effect(change)]
+    if not change.is_lower:
+        effects.append(
+            "If the pods use more than the new limit, the kernel will kill some of them."
+        )
+    explanation = f"{advice.explanation} {place}"
+    return evolve(advice, explanation=explanation, side_effects=tuple(effects), setting=None)
 
 
 def _effect(change: ReservationChange) -> str:

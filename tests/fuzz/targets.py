@@ -32,6 +32,7 @@ from memqos.formats.journal import indent_binary_fields
 from memqos.formats.json_stream import JSONStream
 from memqos.formats.k0s_logs import unwrap_k0s
 from memqos.formats.mountinfo import replaced_mounts
+from memqos.formats.talos_sizes import parse_talos_percentage, parse_talos_size
 from memqos.kubelet.sources.files import loader as kubelet
 from memqos.kubelet.sources.files.node_file import parse_node_file
 from memqos.kubelet.sources.flags import conversion as kubelet_flags
@@ -477,6 +478,8 @@ TARGETS = (
         ),
     ),
     Target("subject", text(Subject.parse), words("Deployment/shop/web#2@prod/web.yaml")),
+    Target("talos-size", text(parse_talos_size), words("2GiB", "1.5 gb", "-1,024")),
+    Target("talos-percentage", text(parse_talos_percentage), words("75%", "-62.5%")),
     Target("cpu-list", text(parse_cpu_list), words("0-3,8", "0", "0-8191,1-2")),
     Target(
         "cpu-state",
@@ -598,6 +601,7 @@ TARGETS = (
             "tests/data/inputs/*/kubelet*",
             "tests/data/inputs/*/configz.json",
             "tests/data/inputs/node-setups/*",
+            "tests/data/reports/*/talos-1-15-*/*.yaml",
         ),
     ),
     Target(

@@ -31,6 +31,7 @@ from memqos.kubelet.validation.features import (
 from memqos.kubelet.validation.memory_manager import reserved_memory_errors
 from memqos.kubelet.validation.rejections import confirm_rejections
 from memqos.kubelet.validation.talos import talos_warnings
+from memqos.kubelet.validation.talos_resources import pods_limit_error
 from memqos.kubelet.validation.topology import topology_errors
 from memqos.reporting.findings import Finding, Note
 from memqos.reporting.missing_inputs import MissingInput
@@ -68,6 +69,9 @@ def validate_config(
         # Report what remains once the gates are corrected.
         usable = evolve(config, feature_gates=repair_gates(config.feature_gates, minor_version))
     feature_errors += gated_field_errors(usable, minor_version)
+    threshold_errors = list(eviction_errors(config))
+    if not threshold_errors and (limit_error := pods_limit_error(config, capacity_bytes=None)):
+        threshold_errors.append(limit_error)
     errors = (
         *_config_dir_errors(config),
         *overridden_gate_errors(config, minor_version, kep_6232=kep_6232),
@@ -75,7 +79,7 @@ def validate_config(
         *enforce_errors(config, minor_version),
         *reserved_memory_errors(config),
         *reservation_errors(config, minor_version),
-        *eviction_errors(config),
+        *threshold_errors,
         *swap_errors(config, gates.on, minor_version),
         *topology_errors(config, gates.on, minor_version),
         *qos_reserved_errors(config),

@@ -20,6 +20,7 @@ from memqos.kubelet.validation.rejections import (
     reject,
     reject_choice,
 )
+from memqos.kubelet.validation.talos_resources import partition_errors
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import kubelet as rules
 
@@ -34,6 +35,7 @@ def cpu_manager_errors(
     config: KubeletConfig, online_cpus: frozenset[int] | None = None
 ) -> Iterator[Finding]:
     """Yield the errors in the CPU Manager's settings."""
+    yield from partition_errors(config, online_cpus)
     policy = config.cpu_manager_policy
     if policy not in CPU_POLICIES:
         message = 'cpuManagerPolicy must be "none" or "static"'
@@ -66,7 +68,7 @@ def cpu_manager_errors(
         )
     if (
         online_cpus
-        and not reserved
+        and not lists_reserved_cpus(config)
         and (count := reserved_cpu_count(config) or 0) > len(online_cpus)
     ):
         reservations = {
@@ -174,7 +176,7 @@ def unreserved_cpu_errors(config: KubeletConfig) -> Iterator[Finding]:
 
     Source: ``NewManager`` in kubelet's ``cpu_manager.go``.
     """
-    if _intended_policy(config) != "static" or config.reserved_system_cpus:
+    if _intended_policy(config) != "static" or lists_reserved_cpus(config):
         return
     if reserved_cpu_count(config) != 0:
         return
@@ -208,6 +210,22 @@ def _intended_policy(config: KubeletConfig) -> str | None:
 def has_cpu_option(config: KubeletConfig, name: str) -> bool:
     """Return whether an entry of ``cpuManagerPolicyOptions`` is true, as Go parses a boolean."""
     return GO_BOOLEANS.get(config.cpu_manager_policy_options.get(name, ""), False)
+
+
+def lists_reserved_cpus(config: KubeletConfig) -> bool:
+    """Return whether kubelet gets a ``reservedSystemCPUs``, from the user or from Talos."""
+    return bool(config.reserved_system_cpus or config.source.talos_resources.pod_cpus)
+
+
+def listed_reserved_cpus(config: KubeletConfig, online: frozenset[int]) -> frozenset[int]:
+    """Return ``reservedSystemCPUs``. If Talos bounds kubepods, it lists all other `online` CPUs.
+
+    Raises:
+        InputError: The list is malformed.
+    """
+    if pod_cpus := config.source.talos_resources.pod_cpus:
+        return online - pod_cpus
+    return parse_cpu_list(config.reserved_system_cpus)
 
 
 def reserved_cpu_count(config: KubeletConfig) -> int | None:

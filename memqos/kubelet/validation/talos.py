@@ -1,7 +1,7 @@
 """Report the kubelet fields that Talos refuses in a machine configuration.
 
 Source: ``prepareExtraConfig`` in controllers/k8s/kubelet_spec.go, and
-``ProtectedConfigurationFields`` in pkg/machinery/kubelet, of Talos 1.12 to 1.14.
+``ProtectedConfigurationFields`` in pkg/machinery/kubelet, of Talos 1.12 to 1.15.
 """
 
 from __future__ import annotations
@@ -11,15 +11,15 @@ from typing import Final, NamedTuple
 
 from memqos.base.versions import NEWEST_KUBELET, talos_kubernetes
 from memqos.base.wording import join_words, nearest
-from memqos.errors import InputError
-from memqos.formats.fields import is_field_name, lookup
+from memqos.formats.fields import is_field_name
 from memqos.formats.talos import DELETE
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.faults import OLDEST_DECODER
 from memqos.kubelet.sources._type_table import KUBELET_TYPES
 from memqos.kubelet.sources.settings.field_types import LIST, struct_fields
-from memqos.kubelet.sources.settings.fragment import CONFIGZ_COMMAND, KIND
+from memqos.kubelet.sources.settings.fragment import KIND
 from memqos.kubelet.validation.policy_options import OPTIONS_FIELD
+from memqos.kubelet.validation.talos_resources import resource_errors
 from memqos.reporting.advice import fix
 from memqos.reporting.findings import Finding, Note
 from memqos.reporting.report import Report
@@ -42,23 +42,9 @@ PROTECTED_FIELDS: Final = (
     "staticPodPath",
     "systemCgroups",
 )
-#: The flags for memory that Talos refuses beside a limit for kubepods, whatever their values.
-_LIMIT_FLAGS: Final = {
-    "systemReserved": "system-reserved",
-    "kubeReserved": "kube-reserved",
-    "evictionHard": "eviction-hard",
-    "memoryManagerPolicy": "memory-manager-policy",
-    "reservedMemory": "reserved-memory",
-}
-_REMOVE_LIMIT: Final = "Remove kubepods.memory.limit from the WorkloadResourceConfig"
 #: The `_NewField.first_minor` of a field that no known kubelet has.
 _AFTER_KNOWN_KUBELETS: Final = NEWEST_KUBELET + 1
 _CONSEQUENCE: Final = "kubelet will not start after the next boot"
-_UNSUPPORTED_DOCUMENT: Final = Note(
-    "Talos 1.15 is not supported yet, so memqos cannot tell whether Talos accepts the "
-    "WorkloadResourceConfig, or how much memory it leaves for pods. Instead, pass the output of "
-    f"{CONFIGZ_COMMAND} for a node that has this configuration"
-)
 
 
 class _NewField(NamedTuple):
@@ -76,9 +62,7 @@ def talos_errors(config: KubeletConfig, minor_version: int) -> Report:
     # `DELETE` is "$patch: delete", which removes a field instead of setting it.
     protected = [name for name in PROTECTED_FIELDS if settings.get(name, DELETE) != DELETE]
     errors = [_protected_error(protected)] if protected else []
-    if source.has_kubepods_limit and (conflicts := _limit_conflicts(config)):
-        errors.append(_limit_error(conflicts))
-    uncertainties = [_UNSUPPORTED_DOCUMENT] if source.has_workload_resources else []
+    uncertainties = []
     # Talos decodes the settings with the Kubernetes version that it was built with, which can
     # differ from kubelet's. Without the Talos release, only a field that no known kubelet has is
     # certain to be refused.
@@ -94,7 +78,7 @@ def talos_errors(config: KubeletConfig, minor_version: int) -> Report:
                     "whose installer image names the Talos release"
                 )
             )
-    return Report(findings=errors, unchecked=uncertainties)
+    return resource_errors(config) + Report(findings=errors, unchecked=uncertainties)
 
 
 def talos_warnings(config: KubeletConfig, minor_version: int | None) -> Iterator[Finding]:
@@ -123,32 +107,6 @@ def receives_options(config: KubeletConfig) -> bool:
     """Return whether ``memoryManagerPolicyOptions`` is set, and Talos cannot refuse it first."""
     refused = (field.path for field in _fields_beyond_release(config))
     return bool(config.memory_manager_policy_options) and OPTIONS_FIELD not in refused
-
-
-def require_static_allowed(config: KubeletConfig) -> None:
-    """Raise InputError if Talos refuses the only policy that uses ``reservedMemory``."""
-    if config.source.has_kubepods_limit:
-        raise InputError(
-            "reservedMemory is for the Static policy, which Talos rejects together with a memory "
-            f"limit for kubepods. {_REMOVE_LIMIT} first"
-        )
-
-
-def _limit_conflicts(config: KubeletConfig) -> dict[str, str]:
-    """Describe each setting that Talos refuses beside a limit for kubepods, by its field.
-
-    Source: ``ValidateMemoryLimitConfiguration`` and the release notes of Talos 1.15.
-    """
-    source = config.source
-    conflicts = {}
-    if config.memory_manager_policy == "Static":
-        conflicts["memoryManagerPolicy"] = "the Static policy"
-    if lookup(source.talos_settings, "systemReserved", "memory") not in (None, DELETE):
-        conflicts["systemReserved"] = "systemReserved.memory"
-    if "memory" in config.kube_reserved:
-        conflicts["kubeReserved"] = "kubeReserved.memory"
-    flags = (name for name in _LIMIT_FLAGS if name in source.flag_fields)
-    return conflicts | {name: f"--{_LIMIT_FLAGS[name]}" for name in flags}
 
 
 def _fields_beyond_release(config: KubeletConfig) -> Iterator[_NewField]:
@@ -202,22 +160,6 @@ def _protected_error(names: list[str]) -> Finding:
         "configuration.",
         advice=fix(f"Remove {listed} from kubelet's settings."),
         setting=names[0],
-    )
-
-
-def _limit_error(conflicts: dict[str, str]) -> Finding:
-    setting = next(iter(conflicts))
-    listed = join_words(list(conflicts.values()))
-    remedy = _REMOVE_LIMIT
-    if "memoryManagerPolicy" not in conflicts:  # A change of the policy needs its own procedure.
-        remedy += f", or remove {listed} from kubelet's settings"
-    return Finding(
-        rule=CONFIG_UNDECODABLE,
-        summary=f"Talos rejects {conflicts[setting]} together with a kubepods limit",
-        message=f"Talos does not allow {listed} together with a memory limit for kubepods, so it "
-        "refuses this machine configuration.",
-        advice=fix(f"{remedy}."),
-        setting=setting,
     )
 
 

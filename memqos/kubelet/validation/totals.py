@@ -10,8 +10,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
 
+from attrs import evolve
+
 from memqos.base.quantity import Quantity, bytes_quantity, format_bytes
 from memqos.base.wording import join_words, sentence
+from memqos.formats.fields import lookup
 from memqos.kubelet.config import RESERVATION_FIELDS, KubeletConfig, MemoryReservation
 from memqos.kubelet.reservation_repairs import (
     changed_reservation_fields,
@@ -29,6 +32,7 @@ from memqos.kubelet.reservations import (
     listed_memory_bytes,
 )
 from memqos.kubelet.sources.flags.conversion import flag_name
+from memqos.kubelet.talos_resources import WORKLOAD_KIND
 from memqos.kubelet.validation.memory_manager import static_policy_error, static_policy_uncertainty
 from memqos.kubelet.validation.millibytes import ask_for_unit, sizes_in_millibytes
 from memqos.kubelet.validation.rejections import (
@@ -39,6 +43,7 @@ from memqos.kubelet.validation.rejections import (
     reject,
     state_caution,
 )
+from memqos.kubelet.validation.talos_resources import pods_limit_error
 from memqos.reporting.findings import Finding, Location
 from memqos.reporting.rules import kubelet as rules
 
@@ -77,6 +82,9 @@ def total_errors(
         static_error = static_policy_error(config.reserved_memory, reservation, numa_nodes)
     if not static_error and not excess_by_resource:
         return
+    if limit_error := pods_limit_error(config, capacity_bytes):
+        yield limit_error
+        return
 
     instruction = None
     side_effects = []
@@ -104,7 +112,10 @@ def total_errors(
     for message in excess_by_resource.values():
         # Too much memory has led to an instruction above, which `reject` advises instead of the
         # explanation. The explanation therefore appears only for too many hugepages.
-        yield reject_total(rules.RESERVATION_EXCEEDS_CAPACITY, message, explanation=_ADD_HUGEPAGES)
+        error = reject_total(
+            rules.RESERVATION_EXCEEDS_CAPACITY, message, explanation=_ADD_HUGEPAGES
+        )
+        yield evolve(error, location=unclear_size.location if unclear_size else None)
 
 
 def _known_reservation(
@@ -134,18 +145,36 @@ def unclear_size_error(config: KubeletConfig, capacity_bytes: int | None) -> Rej
 
 def oversized_error(config: KubeletConfig, capacity_bytes: int | None) -> Rejection | None:
     """Reject more reserved memory than the node has. Only the operator knows what was meant."""
+    if limit_error := pods_limit_error(config, capacity_bytes):
+        return limit_error
     message = capacity_errors(config, capacity_bytes, None).get(_MEMORY)
     if capacity_bytes is None or message is None:
         return None
     large = oversized_amounts(config, capacity_bytes)
-    names = join_words([f"{name} (now {format_bytes(size)})" for name, size in large.items()])
-    return reject(
+    setting = max(large, key=lambda name: large[name], default=None)
+    labels, location = {name: name for name in large}, None
+    if _reserves_by_document(config):
+        labels["systemReserved"] = f"the reserved section of the {WORKLOAD_KIND}"
+        if setting == "systemReserved":
+            location = config.source.talos_resources.reserved_location
+    names = [f"{labels[name]} (now {format_bytes(size)})" for name, size in large.items()]
+    error = reject(
         rules.RESERVATION_EXCEEDS_CAPACITY,
         message,
         memory_fields(config, dict.fromkeys(large, _PLACEHOLDER_BYTES)),
-        setting=max(large, key=lambda name: large[name], default=None),
-        instruction=f"Lower the memory in {names} to what this node needs.",
+        setting=setting,
+        instruction=f"Lower the memory in {join_words(names)} to what this node needs.",
     )
+    return evolve(error, location=location)
+
+
+def _reserves_by_document(config: KubeletConfig) -> bool:
+    """Return whether the memory in ``systemReserved`` is from Talos' WorkloadResourceConfig."""
+    source = config.source
+    is_overridden = "systemReserved" in source.flag_fields or lookup(
+        source.talos_settings, "systemReserved", "memory"
+    )
+    return bool(source.talos_resources.reserved_bytes) and not is_overridden
 
 
 def _with_matching_totals(

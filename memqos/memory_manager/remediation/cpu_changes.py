@@ -69,6 +69,8 @@ def _comparable_state(inputs: ValidationInput, config: KubeletConfig) -> CPUStat
     """Return the checkpoint, unless it is missing or damaged, or the current policy is unknown."""
     if config.source.is_partial and config.source.is_unset("cpuManagerPolicy"):
         return None
+    if config.source.talos_resources.pod_cpus:  # Talos would reject an edit of these settings.
+        return None
     try:
         state = parse_cpu_state(inputs.cpu_checkpoint or b"", inputs.minor_version)
     except InputError:

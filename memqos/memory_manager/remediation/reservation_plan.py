@@ -20,7 +20,7 @@ from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig, require_settings
 from memqos.kubelet.reservations import unknown_total
 from memqos.kubelet.validation.choices import require_known_policy
-from memqos.kubelet.validation.talos import require_static_allowed
+from memqos.kubelet.validation.talos_resources import require_static_allowed
 from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.policy.allocation import Allocation, summarize_allocation
 from memqos.memory_manager.policy.config import placeholder_machine, recorded_reservations

@@ -17,11 +17,13 @@ from attrs import evolve
 
 from memqos.base.versions import Feature, first_kubelet
 from memqos.errors import InputError
-from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
+from memqos.formats.cpu_list import format_cpu_list
 from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.validation import uncertain_refusal
 from memqos.kubelet.validation.cpu_manager import (
     has_cpu_option,
+    listed_reserved_cpus,
+    lists_reserved_cpus,
     reserved_cpu_count,
     unreserved_cpu_errors,
 )
@@ -244,7 +246,7 @@ def compare_cpus(
     state: CPUState, config: KubeletConfig, online: frozenset[int]
 ) -> Finding | SkippedCheck | None:
     """Check the CPUs in a checkpoint of the static policy against the online and reserved ones."""
-    if config.reserved_system_cpus:
+    if lists_reserved_cpus(config):
         return _compare_reserved_cpus(state, config, online)
     return _compare_cpu_count(state, config, online)
 
@@ -253,7 +255,7 @@ def _compare_reserved_cpus(
     state: CPUState, config: KubeletConfig, online: frozenset[int]
 ) -> Finding | None:
     recorded = state.shared | state.assigned
-    reserved = parse_cpu_list(config.reserved_system_cpus)
+    reserved = listed_reserved_cpus(config, online)
     available = online - reserved if has_cpu_option(config, "strict-cpu-reservation") else online
     if recorded != available:
         return _changed_cpus(recorded, available)

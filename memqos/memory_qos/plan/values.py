@@ -25,6 +25,7 @@ from memqos.core.calculator import (
     request_protection,
 )
 from memqos.kubelet.config import KubeletConfig, unknown_reservations
+from memqos.kubelet.reservations import pods_limit_bytes
 from memqos.kubelet.talos_hugepages import hugepage_bytes
 from memqos.kubelet.thresholds import eviction_threshold_bytes
 from memqos.manifests.node import NodeFacts
@@ -91,8 +92,10 @@ def node_after_change(current: Plan, proposed: KubeletConfig) -> NodeFacts:
     return evolve(current.node, allocatable_bytes=None)
 
 
-def _reserved_memory(config: KubeletConfig) -> tuple[str | None, str | None]:
-    return config.system_reserved.get("memory"), config.kube_reserved.get("memory")
+def _reserved_memory(config: KubeletConfig) -> tuple[object, ...]:
+    """Return the settings that decide how much memory is reserved."""
+    limit = config.source.talos_resources.pods_limit
+    return config.system_reserved.get("memory"), config.kube_reserved.get("memory"), limit
 
 
 def _is_reserved_memory_known(config: KubeletConfig) -> bool:
@@ -104,18 +107,37 @@ def _is_reserved_memory_known(config: KubeletConfig) -> bool:
 def _calculate_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocatable:
     """Calculate node allocatable memory. An invalid reservation or threshold counts as 0."""
     capacity = node.capacity_bytes
-    reserved = config.reserved_bytes
-    if capacity is None or unknown_reservations(config.kubelet):
+    absolute = _unreserved_bytes(config, capacity)
+    if absolute is None:
         return Allocatable(status=None, absolute=None, kubepods_max=None)
     is_invalid = any(error.code == kubelet_rules.EVICTION_INVALID.code for error in config.errors)
     threshold = None if is_invalid else config.kubelet.memory_available
-    reservation = reserved + eviction_threshold_bytes(threshold, capacity)
-    absolute = max(0, capacity - reserved)
+    threshold_bytes = eviction_threshold_bytes(threshold, capacity or 0)
     return Allocatable(
-        status=max(0, capacity - reservation - (node.hugepage_bytes or 0)),
+        status=max(0, absolute - threshold_bytes - (node.hugepage_bytes or 0)),
         absolute=absolute,
         kubepods_max=absolute if "pods" in config.kubelet.enforce_node_allocatable else capacity,
     )
+
+
+def _unreserved_bytes(config: MemoryQOSConfig, capacity: int | None) -> int | None:
+    """Return the capacity minus the reservations, or None if that is unknown."""
+    kubelet = config.kubelet
+    if capacity is None and kubelet.has_relative_threshold:
+        return None
+    if kubelet.source.talos_resources.pods_limit:
+        return pods_limit_bytes(kubelet, capacity)
+    if capacity is None or unknown_reservations(kubelet):
+        return None
+    return max(0, capacity - config.reserved_bytes)
+
+
+def _with_derived_reservation(config: MemoryQOSConfig, capacity: int | None) -> MemoryQOSConfig:
+    """Add the memory that Talos reserves so that kubepods gets its limit, if it has one."""
+    limit = pods_limit_bytes(config.kubelet, capacity)
+    if limit is None or capacity is None:
+        return config
+    return evolve(config, system_reserved_bytes=max(0, capacity - limit))
 
 
 def counts_on_node(pod: Pod, node: NodeFacts) -> bool:
@@ -131,6 +153,7 @@ def plan_files(
     config: MemoryQOSConfig, node: NodeFacts, pods: Iterable[Pod], driver: Driver = Driver.SYSTEMD
 ) -> Plan:
     """Calculate the cgroup values of a node and its pods, without running any checks."""
+    config = _with_derived_reservation(config, node.capacity_bytes)
     allocatable = node_allocatable(config, node)
     requests = {QOSClass.GUARANTEED: 0, QOSClass.BURSTABLE: 0, QOSClass.BEST_EFFORT: 0}
     pod_cgroups: list[PlannedCgroup] = []

@@ -53,6 +53,10 @@ from memqos_cli.output.terminal import note
 _WHAT_IF_OPTIONS = "--memory-throttling-factor or --memory-reservation-policy"
 # A longer table would bury the findings of a repository, if it only repeats the manifests.
 _MAX_REPEATED_ROWS = 20
+_UNKNOWN_HIGH = (
+    f"HIGH is not calculated ({UNKNOWN}) for containers without a limit, because the node's "
+    "capacity or a reservation is unknown."
+)
 
 
 class PlanView(NamedTuple):
@@ -162,7 +166,7 @@ def _full_view(
         values = sections(containers or "", node_cgroups)
         shows_node_cgroups = bool(node_cgroups)
     if has_unknown_high(plan):
-        values = sections(values, _unknown_high_note(plan))
+        values = sections(values, paragraph(_UNKNOWN_HIGH))
 
     changes = change_tables(plan, exact=output.is_wide)
     preview_hint = "" if is_brief else _preview_hint(plan, output)
@@ -207,15 +211,6 @@ def _plan_state_text(plan: Plan) -> str:
         version_assumed=plan.version_assumed,
         overridden=plan.what_if,
         names_version=not plan.needs_unreleased_kubelet,
-    )
-
-
-def _unknown_high_note(plan: Plan) -> str:
-    reason = "the node's capacity or a reservation is unknown"
-    if plan.node.capacity_bytes and plan.config.kubelet.source.has_kubepods_limit:
-        reason = "Talos derives the reservation from the WorkloadResourceConfig"
-    return paragraph(
-        f"HIGH is not calculated ({UNKNOWN}) for containers without a limit, because {reason}."
     )
 
 

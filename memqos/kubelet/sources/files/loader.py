@@ -174,7 +174,11 @@ def parse_fragment(
     except InputError as error:
         error.message = message_with_remedy(error, data)
         raise error.locate(source=source) from None
-    config = evolve(config, unread=tuple(place._replace(source=source) for place in config.unread))
+    config = evolve(
+        config,
+        unread=tuple(place._replace(source=source) for place in config.unread),
+        talos_entries=tuple(entry._replace(file=source) for entry in config.talos_entries),
+    )
     if is_drop_in and config.has_null_thresholds and not config.fields_setting:
         # The null removes every threshold, even if the main file is not among the inputs.
         config = evolve(config, defaults=NO_FILE_DEFAULTS, is_merged=True)

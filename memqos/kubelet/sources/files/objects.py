@@ -21,6 +21,10 @@ from memqos.formats.talos import installer_tag
 from memqos.kubelet.sources.files.clusters import stated_version, tool_defaults
 from memqos.kubelet.sources.files.distribution_formats import extract, require_one_pool
 from memqos.kubelet.sources.files.document_fields import Field
+from memqos.kubelet.sources.files.talos_documents import (
+    is_resource_document,
+    read_resource_entries,
+)
 from memqos.kubelet.sources.files.talos_formats import (
     deleted_sections,
     starts_machine_config,
@@ -86,12 +90,10 @@ def extract_settings(
     if config is None:
         return None
 
-    # A WorkloadResourceConfig without a kubelet section must still merge like a Talos patch.
-    lacks_kubelet_section = config.is_talos and not config.describes_file
-    if lacks_kubelet_section and (empty_patch := unrelated_talos_patch(objects)):
-        config = apply_overlay(empty_patch, config)
     if config.talos_settings is not None:
         config = _with_machine_settings(config, objects)
+    elif any(map(is_resource_document, objects)):
+        raise InputError("the file mixes documents of Talos with another format")
     return _with_versions(evolve(config, kinds=kinds), objects)
 
 
@@ -191,6 +193,7 @@ def _with_machine_settings(config: ConfigFragment, objects: Sequence[Field]) -> 
     return evolve(
         config,
         talos_deletions=deleted_sections(objects),
+        talos_entries=tuple(read_resource_entries(objects, is_patch=not config.is_pool)),
         talos_pools=tuple(read_pool_settings(objects)),
     )
 

@@ -61,7 +61,7 @@ def test_workload_resources_of_talos_replace_its_default_reservation(
     for fragment in (parse_fragment(machine + resources, "f"), patched):
         config = effective_config(fragment, "f")
         assert config.system_reserved.get("memory") == memory
-        assert unknown_reservations(config) == (() if memory else ("systemReserved",))
+        assert unknown_reservations(config) == ()
 
 
 WORKER = "version: v1alpha1\nmachine: {type: worker}\n"
@@ -90,30 +90,16 @@ def test_reserved_memory_of_talos_applies_unless_a_patch_overrides_it(
     config = apply_patch(WORKER + RESOURCES + "reserved: {memory: 2GiB}", patch)
 
     assert config.system_reserved.get("memory") == memory
-    assert unknown_reservations(config) == (() if memory else ("systemReserved",))
+    assert unknown_reservations(config) == ()
     assert not any("Talos default" in note for note in config.notes)
 
 
-@pytest.mark.parametrize(
-    ("base", "sections", "problem"),
-    [
-        (WORKER, "reserved: {memory: -1GiB}", "positive size"),
-        (WORKER, "reserved: {memory: 0}", "positive size"),
-        (WORKER, "reserved: {memory: 10%}", "not a quantity"),
-        (WORKER, "reserved: {memory: [1]}", "a quantity"),
-        (WORKER, "reserved: {$patch: delete}", "cannot merge"),
-        (WORKER, "kubepods: {$patch: delete}", "cannot merge"),
-        (WORKER, "$patch: delete", "cannot merge"),
-        (
-            "kind: KubeletConfiguration\nsystemReserved: {memory: 384Mi}",
-            "reserved: {memory: 2GiB}",
-            "without its machine configuration",
-        ),
-    ],
-)
-def test_unusable_workload_resources_are_refused(base: str, sections: str, problem: str) -> None:
-    with pytest.raises(InputError, match=problem):
-        apply_patch(base, RESOURCES + sections)
+@pytest.mark.parametrize("sections", ["reserved: {memory: 2GiB}", "$patch: delete"])
+def test_workload_resources_cannot_patch_a_generated_reservation(sections: str) -> None:
+    generated = "kind: KubeletConfiguration\nsystemReserved: {memory: 384Mi}"
+
+    with pytest.raises(InputError, match="without its machine configuration"):
+        apply_patch(generated, RESOURCES + sections)
 
 
 UPGRADE = "machine: {install: {image: example.com/installer:v1.15.0}}"
