@@ -38,6 +38,8 @@ TALOS = "1.13.0"
 CEL_GO = "0.28.0"
 #: Release of Talos whose OOM victims are compared.
 TALOS_OOM = "1.15.0"
+#: Release of Talos whose validation of machine configurations is compared.
+TALOS_CONFIG = "1.15.0"
 
 #: The Kubernetes package that each file in `inside` is added to.
 _TARGET_PACKAGES = {
@@ -188,6 +190,40 @@ def build_talos_oom() -> Path:
                 encoding="utf-8",
             )
             (directory / "main.go").write_bytes(source)
+            _go(directory, *_BUILD, "-o", str(program), ".")
+    return program
+
+
+def build_talos_config() -> Path:
+    """Build the oracle for Talos' machine configurations if needed, and return its path.
+
+    Raises:
+        UnavailableError: Go or a required module is missing.
+    """
+    source = (HERE / "talos_config" / "main.go").read_bytes()
+    directory = CACHE / f"talos-config-{TALOS_CONFIG}"
+    program = directory / f"oracle-{hashlib.sha256(source).hexdigest()[:12]}"
+    if not program.exists():
+        talos, rtnetlink = "github.com/siderolabs/talos", "github.com/jsimonetti/rtnetlink/v2"
+        module = json.loads(_go(HERE, "mod", "download", "-json", f"{talos}@v{TALOS_CONFIG}"))
+        controllers = Path(module["Dir"], "internal/app/machined/pkg/controllers/k8s")
+        limits = (controllers / "kubelet_memory_limit.go").read_text(encoding="utf-8")
+        with _locked(directory):
+            # Talos pins a commit of rtnetlink that not every module proxy has. That module has no
+            # part in the validation of memory, so its last release takes its place.
+            (directory / "go.mod").write_text(
+                f"module oracle\ngo {_GO_VERSION}\n"
+                f"require {talos}/pkg/machinery v{TALOS_CONFIG}\n"
+                "require k8s.io/kubelet v0.38.0\n"
+                "replace github.com/mdlayher/ethtool => "
+                "github.com/siderolabs/ethtool v0.6.1-sidero\n"
+                f"replace {rtnetlink} => {rtnetlink} v2.3.0\n",
+                encoding="utf-8",
+            )
+            (directory / "main.go").write_bytes(source)
+            (directory / "limits.go").write_text(
+                limits.replace("package k8s", "package main"), encoding="utf-8"
+            )
             _go(directory, *_BUILD, "-o", str(program), ".")
     return program
 

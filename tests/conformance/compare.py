@@ -30,6 +30,7 @@ from tests.conformance import manager_cases
 from tests.conformance.advice import memory_manager_advice, memory_qos_advice
 from tests.conformance.build import BUILT_KUBELETS, UnavailableError, build, build_kubelet
 from tests.conformance.compare_talos import compare_expressions
+from tests.conformance.compare_talos_config import compare_configurations
 from tests.conformance.queries import (
     Query,
     random_cgroups,
@@ -205,6 +206,7 @@ def main() -> None:
             for check in (compare, check_advice)
         ]
         differences.append(compare_expressions(options.seed))
+        differences.append(compare_configurations(options.seed))
         for minor in BUILT_KUBELETS:
             build_kubelet(minor)
     except UnavailableError as error:
