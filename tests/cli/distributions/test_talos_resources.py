@@ -104,7 +104,7 @@ def test_configuration_that_talos_and_kubelet_accept_is_ok(
 @pytest.mark.parametrize(
     "patches",
     [
-        *([limit(value)] for value in ("0%", "50.0%", "-5%", "75", "2 gigs", "[1]", "''")),
+        *([limit(value)] for value in ("0%", "50.0%", "-5%", "75", "1e9", "2 gigs", "[1]", "''")),
         *([resources(f"reserved: {{memory: {value}}}")] for value in ("0", "-1GiB", "10%")),
         [resources("kubepods: {memory: 50%}")],
         [resources("kubePods: {}")],

@@ -114,7 +114,9 @@ def _read_value(keys: tuple[str, ...], field: Field, expected: _Type) -> Entry:
     fields.require_literal(field.value, field.path)
     text = str(field.value)
     is_scalar = not isinstance(field.value, (dict, list))
-    if is_scalar and _can_decode(text, expected):
+    # YAML has made a float of 1e9, which is a quantity in Kubernetes, but no size in Talos.
+    has_exponent = isinstance(field.value, float) and field.value.is_integer()
+    if is_scalar and not has_exponent and _can_decode(text, expected):
         return _entry(keys, field, text=text)
     name = _name(keys)
     flaw = Flaw(f"the value of {name} is malformed", f"Write {name} as {expected.value}.")
