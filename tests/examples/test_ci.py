@@ -398,8 +398,8 @@ def test_action_and_hook_pass_after_either_step_of_the_first_run(step: str, work
         run_shell(next(line for line in lines if "--write-baseline" in line), work_tree)
         write_files({".memqos.yaml": setting})
     else:
-        (setting,) = (line for line in lines if line.startswith(step))
-        write_files({".memqos.yaml": f"charts:\n{setting}"})
+        entries = [line for line in lines if line.startswith(step)]
+        write_files({".memqos.yaml": "\n".join(("charts:", *entries))})
 
     assert [verdicts(run_shell(command, work_tree)) for command in UNCHANGED] == [["OK"], ["OK"]]
 

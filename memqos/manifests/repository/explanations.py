@@ -54,7 +54,7 @@ _COMMIT_DEPENDENCY = Step(
 )
 _IF_GENERATED = (
     " A chart generates this release. If that chart needs values, list it with its values files "
-    "under charts in .memqos.yaml."
+    "under charts in .memqos.yaml. If you also deploy its defaults, add an entry without values."
 )
 
 
@@ -88,7 +88,10 @@ def _build_yourself(case: Case) -> Advice:
 
 
 def _render_template(case: Case) -> Advice:
-    return fix(f"Render the template, {check_output_hint(case.subject.file_to_exclude)}.")
+    hint = check_output_hint(case.subject.file_to_exclude)
+    if case.subject.included_by:  # Its other resources leave the check with it.
+        return fix(f"Render the template, build the whole kustomization with the result, {hint}.")
+    return fix(f"Render the template, {hint}.")
 
 
 def _supply_dependency(case: Case) -> Advice:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import posixpath
-from collections.abc import Callable
+from typing import NamedTuple
 
 from attrs import evolve
 
@@ -122,12 +122,40 @@ def unreadable_archive(file: str) -> Finding:
     )
 
 
+class ChartEntry(NamedTuple):
+    """An entry for ``charts`` in the settings, with the paths as they are spelled there."""
+
+    chart: str
+    values: str
+    replaces_defaults: bool  # True if the chart is rendered with its defaults until it is listed.
+
+
 def unapplied_values(
-    file: str, chart: str, in_settings: Callable[[str], str], *, is_guess: bool
+    file: str, entry: ChartEntry, *, is_guess: bool = False, is_for_generator: bool = False
 ) -> Finding:
-    """Return the gap for values that can change the pods of the chart in a directory."""
-    entry = f"- {json.dumps({'path': in_settings(chart), 'values': [in_settings(file)]})}"
-    other_chart = " If this one is for a chart that the repository lacks, accept the finding."
+    """Return the gap for values that can change the pods of a chart.
+
+    With `is_for_generator`, the entry is for a chart whose releases probably apply the file.
+    """
+    step = (
+        "List each values file with its chart under charts in .memqos.yaml, after any values that "
+        "it builds on."
+    )
+    if is_for_generator:
+        step = (
+            f"The releases that {entry.chart} generates with {entry.values} probably apply this "
+            "file. List that chart under charts in .memqos.yaml."
+        )
+    elif is_guess:
+        step += " If this one is for a chart that the repository lacks, accept the finding."
+
+    introduction, lists = "The entry for this file is probably:", [[entry.values]]
+    if entry.replaces_defaults:
+        introduction = (
+            "These are probably the entries. The first keeps the chart's defaults in the check:"
+        )
+        lists.insert(0, [])
+    lines = tuple(f"- {json.dumps({'path': entry.chart, 'values': files})}" for files in lists)
     return _file_gap(
         file,
         "unapplied-values",
@@ -135,9 +163,8 @@ def unapplied_values(
         predicate="was not applied to its chart",
         message="These values can change the memory of a chart's pods, but no chart was rendered "
         "with them.",
-        step="List each values file with its chart under charts in .memqos.yaml, after any values "
-        f"that it builds on.{other_chart if is_guess else ''}",
-        detail=Step(f"The entry for this file is probably: {entry}", script=(entry,)),
+        step=step,
+        detail=Step(" ".join((introduction, *lines)), script=lines),
     )
 
 
