@@ -10,12 +10,12 @@ from memqos.adapters.repository.boundary import work_tree
 from memqos.adapters.repository.scan import read_repository, render_repository
 from memqos.adapters.repository_plan import PlanRun
 from memqos.errors import MemqosError
-from memqos.manifests.repository.kept_entries import Run, sort_entries, still_needed
 from memqos.memory_qos.plan.pipeline import checked_codes
 from memqos.reporting.baseline import Baseline, BaselineEntry
 from memqos.reporting.rules.kubelet import REJECTED
 from memqos.reporting.rules.memory_qos import CODES
 from memqos.reporting.suppressions import Suppressions
+from memqos.repository.review.kept_entries import Run, sort_entries, still_needed
 
 
 def entries_outside_plan(run: PlanRun, baseline: Baseline) -> set[BaselineEntry]:

@@ -30,9 +30,6 @@ from memqos.errors import HostIOError, InputError
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.node import NodeChoice, NodeFacts, merge_node_facts
 from memqos.manifests.reader import ReadOptions
-from memqos.manifests.repository.checked_part import CheckedPart
-from memqos.manifests.repository.inventory import ScanOptions
-from memqos.manifests.repository.review import Scan
 from memqos.manifests.stated_facts import check_kernel, parse_capacity, parse_page_size
 from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.model import Plan
@@ -40,6 +37,9 @@ from memqos.memory_qos.plan.what_if import WhatIf
 from memqos.reporting.baseline import Baseline, entries_in
 from memqos.reporting.report import Report, Status
 from memqos.reporting.suppressions import Suppressions
+from memqos.repository.review.checked_part import CheckedPart
+from memqos.repository.review.scan import Scan
+from memqos.repository.search.inventory import ScanOptions
 
 
 def _strings(items: StrPath | Sequence[StrPath]) -> tuple[str, ...]:

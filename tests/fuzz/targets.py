@@ -46,21 +46,9 @@ from memqos.kubelet.sources.node.snapshot_records import (
     decode_overrides,
 )
 from memqos.kubelet.sources.settings.effective import effective_config
-from memqos.manifests.charts.chart import Chart
-from memqos.manifests.charts.cluster_needs import follows_lookup
-from memqos.manifests.charts.contents import ChartContents, Contents
-from memqos.manifests.charts.keys import deciding_values
-from memqos.manifests.charts.markers import unread_blocks, unread_defaults
 from memqos.manifests.clients import as_documents, as_node
-from memqos.manifests.downloads.addresses import require_public_name, server_of
-from memqos.manifests.downloads.index import ONLY_CHART, index_with, read_links
-from memqos.manifests.downloads.ranges import is_in_range
-from memqos.manifests.files.errors import classify_rejection
-from memqos.manifests.kustomizations.fields import is_leftover_patch, is_remote, references
 from memqos.manifests.node import parse_node
 from memqos.manifests.objects import iterate_containers
-from memqos.manifests.releases.model import OutOfScopeError
-from memqos.manifests.releases.variables import Value, Variables
 from memqos.manifests.runtime_sizes import read_runtime_settings
 from memqos.manifests.volumes import small_volumes
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
@@ -76,6 +64,18 @@ from memqos.memory_manager.reports.kubelet_log import explain_startup_log
 from memqos.memory_qos.plan.usage import parse_summary
 from memqos.oom.action_log import parse_actions
 from memqos.oom.recording import replay
+from memqos.repository.charts.chart import Chart
+from memqos.repository.charts.cluster_needs import follows_lookup
+from memqos.repository.charts.contents import ChartContents, Contents
+from memqos.repository.charts.keys import deciding_values
+from memqos.repository.charts.markers import unread_blocks, unread_defaults
+from memqos.repository.downloads.addresses import require_public_name, server_of
+from memqos.repository.downloads.index import ONLY_CHART, index_with, read_links
+from memqos.repository.downloads.ranges import is_in_range
+from memqos.repository.files.errors import classify_rejection
+from memqos.repository.kustomizations.fields import is_leftover_patch, is_remote, references
+from memqos.repository.releases.model import OutOfScopeError
+from memqos.repository.releases.variables import Value, Variables
 from memqos.triage.postmortem.report import explain_text
 from tests.support.cel_vectors import outcome
 from tests.support.expressions import INPUTS, random_case

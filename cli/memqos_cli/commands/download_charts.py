@@ -12,8 +12,8 @@ from memqos.adapters.repository.needed_charts import download_charts
 from memqos.adapters.repository.online_helm import Trust
 from memqos.base.wording import counted
 from memqos.errors import redact_url
-from memqos.manifests.downloads.results import ChartDownloads
-from memqos.manifests.downloads.versions import is_pinned
+from memqos.repository.downloads.results import ChartDownloads
+from memqos.repository.downloads.versions import is_pinned
 from memqos_cli.options.common import KubeletVersion, verbosity_options
 from memqos_cli.options.manifests import ManifestOptions, ProgressBar, download_options
 from memqos_cli.options.report import ReportCommand, answer_options

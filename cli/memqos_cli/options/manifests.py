@@ -15,8 +15,8 @@ from memqos.adapters.process import exit_on_signals
 from memqos.adapters.repository.scan import Found, Progress, read_repository, render_repository
 from memqos.adapters.repository.settings import SETTINGS_FILE
 from memqos.manifests.reader import Entry, ReadOptions
-from memqos.manifests.repository.inventory import ScanOptions
-from memqos.manifests.repository.review import Scan
+from memqos.repository.review.scan import Scan
+from memqos.repository.search.inventory import ScanOptions
 from memqos_cli.options.common import filenames_option, option_group
 from memqos_cli.options.defaults import is_isolated, read_settings
 from memqos_cli.options.named_files import config_files

@@ -19,10 +19,10 @@ from attrs import evolve
 from memqos.base._util import group_by
 from memqos.base.wording import counted
 from memqos.cgroup.paths import find_pod
-from memqos.manifests.files.errors import Cause
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Step
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules.manifests import INVALID_WORKLOAD, NOT_CHECKED, NOT_RENDERED
+from memqos.repository.files.errors import Cause
 from memqos_cli.output.advice import advice_text, known_cause, steps_text
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.screen import file_location, finding_block, paragraph, sections

@@ -7,9 +7,9 @@ from collections.abc import Collection, Iterable
 from attrs import evolve
 
 from memqos.base.wording import format_names
-from memqos.manifests.files.errors import Cause
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules.manifests import NOT_RENDERED
+from memqos.repository.files.errors import Cause
 
 
 _TARGETS_PER_CAUSE = 3

@@ -25,11 +25,11 @@ from memqos.formats.long_logs import shorten_log
 from memqos.formats.text_encoding import as_utf8
 from memqos.kubelet.sources.files.loader import parse_fragment
 from memqos.manifests.kinds import WORKLOAD_KINDS
-from memqos.manifests.kustomizations.fields import KUSTOMIZATIONS
 from memqos.memory_manager.checkpoint.cpu import is_cpu_checkpoint
 from memqos.memory_manager.log_parsing.wanted_lines import lines_about_starts
 from memqos.memory_manager.log_parsing.wrapped_lines import RECORD_HEADER
 from memqos.memory_manager.reports.kubelet_log import is_kubelet_log, shows_failed_start
+from memqos.repository.kustomizations.fields import KUSTOMIZATIONS
 
 
 _MAX_SEARCHED = 200

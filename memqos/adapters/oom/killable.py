@@ -15,10 +15,6 @@ from memqos.base.wording import counted
 from memqos.errors import InputError, MemqosError
 from memqos.manifests.gitops import DEPLOYER_NAMES
 from memqos.manifests.manifest_set import ManifestSet
-from memqos.manifests.releases.declarations import DEPLOYERS
-from memqos.manifests.repository.inventory import SkipReason
-from memqos.manifests.repository.review import Scan
-from memqos.manifests.repository.unapplied_edits import UnappliedEdits
 from memqos.manifests.resolve import NO_WORKLOADS, Admitted, admit, admit_valid
 from memqos.memory_qos.plan.target_report import unapplied_limit_ranges
 from memqos.oom.config import OOMConfig
@@ -27,6 +23,10 @@ from memqos.oom.killable import KillablePods, check_killable
 from memqos.oom.unseen_pods import with_doubts
 from memqos.reporting.findings import Note
 from memqos.reporting.report import Report
+from memqos.repository.releases.declarations import DEPLOYERS
+from memqos.repository.review.scan import Scan
+from memqos.repository.review.unapplied_edits import UnappliedEdits
+from memqos.repository.search.inventory import SkipReason
 
 
 def check_scan(scan: Scan, config: OOMConfig, *, protected: Collection[str]) -> KillablePods:

@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from memqos.errors import InputError
-from memqos.manifests.files.paths import is_inside
+from memqos.repository.files.paths import is_inside
 
 
 def work_tree(directory: str) -> str | None:

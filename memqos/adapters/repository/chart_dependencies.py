@@ -19,8 +19,8 @@ from memqos.adapters.repository.boundary import is_file_inside, require_inside
 from memqos.adapters.repository.chart_store import ChartStore
 from memqos.adapters.repository.git import IgnoredPaths
 from memqos.errors import InputError, MemqosError
-from memqos.manifests.charts.chart import CHART_FILE, Chart
-from memqos.manifests.charts.dependencies import (
+from memqos.repository.charts.chart import CHART_FILE, Chart
+from memqos.repository.charts.dependencies import (
     LOCK_FILES,
     Dependency,
     outgrown_lock,
@@ -28,7 +28,7 @@ from memqos.manifests.charts.dependencies import (
     source_version_error,
     versions_supplied,
 )
-from memqos.manifests.files.errors import RenderError, outgrown_lock_error
+from memqos.repository.files.errors import RenderError, outgrown_lock_error
 
 
 _MAX_CHARTS = 1000

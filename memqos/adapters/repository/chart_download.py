@@ -27,17 +27,17 @@ from memqos.adapters.repository.online_helm import (
     too_large,
 )
 from memqos.adapters.repository.workspace import MAX_BYTES, MAX_FILES
-from memqos.manifests.charts.helmignore import HELMIGNORE
-from memqos.manifests.downloads.addresses import Server, server_of, server_of_link
-from memqos.manifests.downloads.index import ONLY_CHART, index_with, read_links
-from memqos.manifests.downloads.remote_chart import RemoteChart
-from memqos.manifests.downloads.results import (
+from memqos.repository.charts.helmignore import HELMIGNORE
+from memqos.repository.downloads.addresses import Server, server_of, server_of_link
+from memqos.repository.downloads.index import ONLY_CHART, index_with, read_links
+from memqos.repository.downloads.remote_chart import RemoteChart
+from memqos.repository.downloads.results import (
     Download,
     DownloadError,
     Problem,
     explain_storage_error,
 )
-from memqos.manifests.downloads.versions import (
+from memqos.repository.downloads.versions import (
     find_version,
     is_pinned,
     oci_arguments,

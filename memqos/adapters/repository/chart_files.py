@@ -15,10 +15,10 @@ from memqos.adapters.repository.chart_dependencies import find_dependencies
 from memqos.adapters.repository.chart_store import ChartStore
 from memqos.adapters.repository.workspace import MAX_BYTES, MAX_FILES
 from memqos.errors import InputError, MemqosError
-from memqos.manifests.charts.chart import Chart
-from memqos.manifests.charts.contents import ChartContents
-from memqos.manifests.files.facts import FileContent
-from memqos.manifests.releases.declarations import names_release_api
+from memqos.repository.charts.chart import Chart
+from memqos.repository.charts.contents import ChartContents
+from memqos.repository.files.facts import FileContent
+from memqos.repository.releases.declarations import names_release_api
 
 
 _IN_SUBCHART = r"(?:charts/[^/]+/)*"

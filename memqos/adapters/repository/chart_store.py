@@ -27,8 +27,8 @@ from memqos.adapters.repository.boundary import repository_root
 from memqos.errors import InputError, MemqosError
 from memqos.formats.fields import text_at
 from memqos.formats.helm_values import parse_values
-from memqos.manifests.downloads.ranges import is_chart_version
-from memqos.manifests.downloads.remote_chart import RemoteChart
+from memqos.repository.downloads.ranges import is_chart_version
+from memqos.repository.downloads.remote_chart import RemoteChart
 
 
 _LAYOUT = "v2"

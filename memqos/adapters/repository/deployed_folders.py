@@ -11,12 +11,12 @@ from memqos.adapters.fs.files import read_file
 from memqos.adapters.repository.boundary import require_inside
 from memqos.adapters.repository.kustomize_loader import KustomizationLoader, kustomization_files
 from memqos.errors import MemqosError
-from memqos.manifests.charts.chart import CHART_FILE
 from memqos.manifests.kinds import resembles_manifest
-from memqos.manifests.kustomizations.edits import Edited
-from memqos.manifests.kustomizations.fields import KUSTOMIZATIONS, is_component
-from memqos.manifests.kustomizations.model import Kustomization
-from memqos.manifests.repository.inventory import Inventory
+from memqos.repository.charts.chart import CHART_FILE
+from memqos.repository.kustomizations.edits import Edited
+from memqos.repository.kustomizations.fields import KUSTOMIZATIONS, is_component
+from memqos.repository.kustomizations.model import Kustomization
+from memqos.repository.search.inventory import Inventory
 
 
 class FolderReader:

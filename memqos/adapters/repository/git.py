@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from memqos.adapters.repository.tools import MAX_SECONDS, find_tool
 from memqos.errors import MissingDependencyError
-from memqos.manifests.files.paths import is_below
+from memqos.repository.files.paths import is_below
 
 
 # A hook inherits these, and they would make Git look at the repository that is being committed.

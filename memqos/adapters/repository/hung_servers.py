@@ -12,8 +12,8 @@ from contextlib import contextmanager
 from threading import Event
 
 from memqos.errors import InputError
-from memqos.manifests.downloads.addresses import Server
-from memqos.manifests.downloads.results import DownloadError, Problem
+from memqos.repository.downloads.addresses import Server
+from memqos.repository.downloads.results import DownloadError, Problem
 
 
 class HungServers:

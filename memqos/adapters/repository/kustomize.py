@@ -24,15 +24,15 @@ from memqos.adapters.repository.tools import find_tool, run_tool
 from memqos.adapters.repository.workspace import Workspace, open_workspace
 from memqos.errors import MemqosError
 from memqos.formats.documents import Document, parse_documents
-from memqos.manifests.files.errors import Cause, RenderError
-from memqos.manifests.kustomizations.fields import (
+from memqos.repository.files.errors import Cause, RenderError
+from memqos.repository.kustomizations.fields import (
     forward_to,
     is_empty,
     is_inline,
     replaceable_files,
 )
-from memqos.manifests.kustomizations.model import Kustomization
-from memqos.manifests.kustomizations.rewriting import (
+from memqos.repository.kustomizations.model import Kustomization
+from memqos.repository.kustomizations.rewriting import (
     chart_files,
     near_locations,
     patches_without_target,

@@ -17,13 +17,13 @@ from memqos.adapters.repository.tools import ToolSizeError, ToolTimeoutError, fi
 from memqos.errors import MemqosError
 from memqos.formats.fields import list_at, text_at
 from memqos.formats.helm_values import parse_values
-from memqos.manifests.downloads.addresses import (
+from memqos.repository.downloads.addresses import (
     Server,
     require_public_addresses,
     require_public_name,
 )
-from memqos.manifests.downloads.results import DownloadError, Problem, explain_helm_error
-from memqos.manifests.files.errors import RenderError, ToolError
+from memqos.repository.downloads.results import DownloadError, Problem, explain_helm_error
+from memqos.repository.files.errors import RenderError, ToolError
 
 
 #: For an index or an archive. Flux accepts 50 MiB for an index, and 10 MiB for a chart.

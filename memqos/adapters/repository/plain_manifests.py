@@ -22,17 +22,17 @@ from memqos.adapters.repository.discovery import Search
 from memqos.adapters.repository.unread_files import kubelet_drop_ins
 from memqos.errors import InputError, MemqosError, YAMLSyntaxError
 from memqos.formats.fields import lookup
-from memqos.manifests.files.omissions import Omissions
-from memqos.manifests.kustomizations.fields import is_leftover_patch
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.reader import Entry, Role
-from memqos.manifests.releases.declarations import declarations_in, may_concern_releases
-from memqos.manifests.releases.model import Declaration, Provenance, Route
-from memqos.manifests.repository.file_roles import FileRole, is_pointer_to_yaml, names_no_container
-from memqos.manifests.repository.gaps import lfs_pointer, unusable_hidden_file
-from memqos.manifests.repository.inventory import Inventory, SkipReason
-from memqos.manifests.repository.problems import file_problem
 from memqos.manifests.unknown_input import with_hint_for_values
+from memqos.repository.files.omissions import Omissions
+from memqos.repository.kustomizations.fields import is_leftover_patch
+from memqos.repository.problems import file_problem
+from memqos.repository.releases.declarations import declarations_in, may_concern_releases
+from memqos.repository.releases.model import Declaration, Provenance, Route
+from memqos.repository.report.gaps import lfs_pointer, unusable_hidden_file
+from memqos.repository.search.file_roles import FileRole, is_pointer_to_yaml, names_no_container
+from memqos.repository.search.inventory import Inventory, SkipReason
 
 
 #: The kinds that change the requests and limits of other objects.

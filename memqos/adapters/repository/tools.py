@@ -15,7 +15,7 @@ from time import monotonic
 
 from memqos.base._util import parse_int
 from memqos.errors import InputError, MissingDependencyError
-from memqos.manifests.files.errors import ToolError, classify_rejection
+from memqos.repository.files.errors import ToolError, classify_rejection
 
 
 MAX_SECONDS = 120

@@ -7,7 +7,7 @@ import pytest
 
 from memqos.adapters.repository import helm
 from memqos.adapters.repository.chart_store import ChartStore
-from memqos.manifests.downloads.remote_chart import RemoteChart
+from memqos.repository.downloads.remote_chart import RemoteChart
 from tests.support.chart_servers import STORE, archive
 from tests.support.gitops import application, chart_at, helm_release, to_yaml
 from tests.support.repositories import (

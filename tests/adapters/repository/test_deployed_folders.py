@@ -9,8 +9,8 @@ import yaml
 from memqos.adapters.repository import kustomize
 from memqos.adapters.repository.chart_store import ChartStore
 from memqos.formats.helm_values import with_value
-from memqos.manifests.downloads.remote_chart import RemoteChart
-from memqos.manifests.repository import folders
+from memqos.repository.choose import folders
+from memqos.repository.downloads.remote_chart import RemoteChart
 from tests.support.gitops import (
     SHOP,
     application,

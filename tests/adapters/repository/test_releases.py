@@ -7,9 +7,9 @@ import pytest
 
 from memqos.adapters import PlanOptions, plan_repository
 from memqos.adapters.repository.chart_store import ChartStore
-from memqos.manifests.downloads.remote_chart import RemoteChart
-from memqos.manifests.releases.flux_values import name_reference
-from memqos.manifests.repository.explanations import (
+from memqos.repository.downloads.remote_chart import RemoteChart
+from memqos.repository.releases.flux_values import name_reference
+from memqos.repository.report.explanations import (
     DOWNLOAD_AGAIN,
     DOWNLOAD_CHARTS,
     NAME_THE_SOURCE,

@@ -11,13 +11,13 @@ import pytest
 
 from memqos.adapters.repository.kustomize_loader import KustomizationLoader
 from memqos.kubelet.sources.files.loader import parse_kubelet
-from memqos.manifests.files.paths import Paths
-from memqos.manifests.kustomizations.fields import is_remote
-from memqos.manifests.kustomizations.output import kustomize_documents
 from memqos.manifests.manifest_set import with_unique_paths
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.reader import read_argument
 from memqos.memory_qos.plan.targets import plan_targets
+from memqos.repository.files.paths import Paths
+from memqos.repository.kustomizations.fields import is_remote
+from memqos.repository.kustomizations.output import kustomize_documents
 from tests.support.kubelet_files import HEADER
 from tests.support.permissions import unreadable
 from tests.support.program import memqos

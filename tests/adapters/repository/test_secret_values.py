@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from memqos.manifests.releases.flux_values import name_reference
+from memqos.repository.releases.flux_values import name_reference
 from tests.support.gitops import SHOP, chart_at, flux_folder, helm_release, limit, to_yaml
 from tests.support.program import memqos
 from tests.support.repositories import deployment, errors, limits, plan, unrendered, write_files

@@ -5,7 +5,7 @@ import re
 from pathlib import Path
 
 from memqos.kubelet.sources.flags.conversion import FLAGS
-from memqos.manifests.repository.explanations import DOWNLOAD_AGAIN, DOWNLOAD_CHARTS
+from memqos.repository.report.explanations import DOWNLOAD_AGAIN, DOWNLOAD_CHARTS
 from tests.support.program import memqos
 
 

@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from memqos.base.wording import counted, join_words
-from memqos.manifests.repository.coverage import Coverage
 from memqos.memory_qos.model import Plan
 from memqos.reporting.missing_inputs import MissingInput
+from memqos.repository.report.coverage import Coverage
 from memqos_cli.output.terminal import WIDTH
 
 

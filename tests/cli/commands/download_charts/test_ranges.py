@@ -6,8 +6,8 @@ from random import Random
 
 import pytest
 
-from memqos.manifests.downloads.index import ONLY_CHART, index_with
-from memqos.manifests.downloads.ranges import is_in_range
+from memqos.repository.downloads.index import ONLY_CHART, index_with
+from memqos.repository.downloads.ranges import is_in_range
 from tests.support.tools import run_tool
 
 

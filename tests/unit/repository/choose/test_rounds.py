@@ -6,23 +6,23 @@ import pytest
 from attrs import Factory, define
 
 from memqos.formats.documents import wrap_mapping
-from memqos.manifests.charts.chart import Chart
-from memqos.manifests.charts.contents import ChartContents, Contents
-from memqos.manifests.files.errors import Cause
-from memqos.manifests.files.facts import Facts, File, FileContent, MissingFactsError
-from memqos.manifests.files.paths import Paths
-from memqos.manifests.kustomizations.edits import Edited
-from memqos.manifests.kustomizations.model import Inputs, Kustomization, Original
 from memqos.manifests.reader import read_manifests
-from memqos.manifests.releases.model import Declaration, Provenance, Route
-from memqos.manifests.repository import folders
-from memqos.manifests.repository.history import History
-from memqos.manifests.repository.installs import ready_to_build
-from memqos.manifests.repository.inventory import Inventory, ScanOptions
-from memqos.manifests.repository.output import Outcome
-from memqos.manifests.repository.replacement import without_replaced
-from memqos.manifests.repository.rounds import first_history, next_round
-from memqos.manifests.repository.state import Rendering
+from memqos.repository.charts.chart import Chart
+from memqos.repository.charts.contents import ChartContents, Contents
+from memqos.repository.choose import folders
+from memqos.repository.choose.history import History
+from memqos.repository.choose.installs import ready_to_build
+from memqos.repository.choose.replacement import without_replaced
+from memqos.repository.choose.rounds import first_history, next_round
+from memqos.repository.files.errors import Cause
+from memqos.repository.files.facts import Facts, File, FileContent, MissingFactsError
+from memqos.repository.files.paths import Paths
+from memqos.repository.kustomizations.edits import Edited
+from memqos.repository.kustomizations.model import Inputs, Kustomization, Original
+from memqos.repository.output.outcome import Outcome
+from memqos.repository.releases.model import Declaration, Provenance, Route
+from memqos.repository.search.inventory import Inventory, ScanOptions
+from memqos.repository.state import Rendering
 from tests.support.gitops import application, flux_folder, helm_release, to_yaml
 
 
@@ -31,7 +31,7 @@ SHOP = "HelmRelease.helm.toolkit.fluxcd.io/shop/web"
 
 
 @define
-class Repository:
+class _Repository:
     """Stands in for the search, the files and the tools."""
 
     inventory: Inventory = Factory(
@@ -113,7 +113,7 @@ def _describe(target):
 
 @pytest.fixture
 def repository():
-    return Repository()
+    return _Repository()
 
 
 def test_folders_overlays_releases_charts_and_subcharts_go_in_that_order(repository):
@@ -141,7 +141,7 @@ def test_folders_overlays_releases_charts_and_subcharts_go_in_that_order(reposit
 )
 def test_base_takes_the_place_of_an_overlay_that_fails(fails, must_render, expected):
     options = ScanOptions(must_render=must_render)
-    repository = Repository(Inventory(options, ["."], Paths(ROOT), directories=[ROOT]))
+    repository = _Repository(Inventory(options, ["."], Paths(ROOT), directories=[ROOT]))
     repository.add_overlay("base")
     repository.add_overlay("prod", base="base", fails=fails)
 

@@ -1,0 +1,248 @@
+"""Report what a scan did not render, could not check, skipped or assumed."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+
+from attrs import evolve, frozen
+
+from memqos.base._util import group_by
+from memqos.base.wording import counted, format_names, join_words
+from memqos.errors import redact_urls
+from memqos.reporting.findings import Finding, Note
+from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
+from memqos.reporting.report import Report
+from memqos.repository.files.environments import seems_to_be_environment
+from memqos.repository.files.errors import Cause, respell_hints
+from memqos.repository.files.omissions import list_paths
+from memqos.repository.files.paths import Paths
+from memqos.repository.problems import Identity, Problem
+from memqos.repository.releases.model import Declaration
+from memqos.repository.report.coverage import RELEASE, Coverage, count_coverage
+from memqos.repository.report.explanations import Case, as_finding, as_note
+from memqos.repository.search.inventory import ScanOptions, Skipped, SkipReason
+
+
+# What was skipped on purpose, as an adjective and a noun. Brief output counts these by the noun.
+_SKIPPED = {
+    SkipReason.EXCLUDED: ("excluded", "path"),
+    SkipReason.FOREIGN: ("cache, vendor or test data", "folder"),
+    SkipReason.DIRECTORY_LINK: ("directory", "link"),
+    SkipReason.LIBRARY_CHART: ("library", "chart"),
+    SkipReason.UNUSED_COMPONENT: ("unused", "component"),
+    SkipReason.UNUSED_PATCH: ("unused patch", "document"),
+}
+# What was not rendered by itself. Even quiet output names these, unless they are routine.
+_NOT_BY_ITSELF = {
+    SkipReason.INCLUDED: "these bases, components or subcharts were rendered only as part of "
+    "their parents",
+    SkipReason.UNPLANNED: "these Helm or Kustomize inputs were not planned by themselves",
+    SkipReason.DISABLED_TEMPLATE: "these Helm templates are probably disabled by the chart's "
+    "values, so their requests and limits were not checked",
+}
+# These hide no workload. An unused component is also listed as unplanned.
+_ROUTINE = (SkipReason.LIBRARY_CHART, SkipReason.UNUSED_COMPONENT)
+ASSUMPTIONS = (Cause.ASSUMED_LOCAL, Cause.VALUES_IN_CLUSTER, Cause.UNKNOWN_POLICY)
+
+
+@frozen(kw_only=True)
+class ScanRecord:
+    """What became of the files of a repository, in the order of the scan.
+
+    Attributes:
+        options: The options of the scan.
+        paths: What resolves its paths.
+        rendered: What memqos has rendered.
+        skipped: The paths that were not planned by themselves.
+        problems: What could not be read or rendered.
+        gaps: The findings about files that can affect memory, but were not checked.
+        details: The notes about how the targets were rendered.
+        hidden_releases: The result of `count_hidden_releases`.
+    """
+
+    options: ScanOptions
+    paths: Paths
+    rendered: Sequence[Identity]
+    skipped: Sequence[Skipped]
+    problems: Sequence[Problem]
+    gaps: Sequence[Finding]
+    details: Sequence[Note]
+    hidden_releases: int
+
+    @property
+    def report(self) -> Report:
+        """The report. With `ScanOptions.must_render`, only a release can have a finding."""
+        acceptable, unchecked = [], []
+        for problem in self.failures:
+            if problem.subject is None:
+                message = redact_urls(str(problem.error))
+                unchecked.append(Note(message, invalid_field=problem.invalid_field))
+            elif self.options.must_render or not problem.is_acceptable:
+                unchecked.append(as_note(self._case(problem, problem.subject)))
+            else:
+                acceptable.append(problem)
+        findings = sorted(self._findings(acceptable), key=lambda finding: finding.subject)
+        report = Report(findings=findings, notes=self._notes(), unchecked=unchecked)
+        if self.options.must_render:
+            report += Report(notes=self.gap_notes)
+        else:
+            report += Report(findings=self.gaps)
+        in_releases = (item for item in self.problems if item.release and not item.is_scope)
+        report += Report(findings=self._findings(in_releases))
+        return self.with_usable_hints(report) + self._scope()
+
+    def with_usable_hints(self, report: Report) -> Report:
+        """Spell the settings file and each path to exclude, for a run from a subfolder."""
+        directory = self.options.settings_directory
+        if directory == ".":
+            return report
+        respell = partial(
+            respell_hints,
+            respell=partial(self.paths.relative, start=directory),
+            settings_file=f"{directory}/.memqos.yaml",
+        )
+        return evolve(
+            report.with_advice(
+                lambda item: evolve(item.advice, explanation=respell(item.advice.explanation))
+            ),
+            notes=(evolve(item, message=respell(item.message)) for item in report.notes),
+            unchecked=(evolve(item, message=respell(item.message)) for item in report.unchecked),
+        )
+
+    @property
+    def failures(self) -> list[Problem]:
+        """The problems that are not about releases."""
+        return [problem for problem in self.problems if problem.release is None]
+
+    @property
+    def is_conclusive(self) -> bool:
+        """Whether every problem is only a warning."""
+        return all(problem.is_acceptable for problem in self.failures)
+
+    @property
+    def gap_notes(self) -> list[Note]:
+        """The `gaps` and their fixes, for a check that has no baseline to accept them with."""
+        return [
+            Note(f"{gap.subject} {gap.predicate}. {gap.advice.explanation}", is_essential=True)
+            for gap in self.gaps
+        ]
+
+    @property
+    def coverage(self) -> list[Coverage]:
+        """How many of the releases, charts, kustomizations and templates were rendered."""
+        return count_coverage(self.rendered, self.problems, self.hidden_releases)
+
+    @property
+    def shortfall(self) -> Note | None:
+        """The note that counts what was not rendered, apart from releases, if there is any."""
+        counts = [item for item in self.coverage if item.kind != RELEASE]
+        found = sum(item.found for item in counts)
+        unrendered = found - sum(item.rendered for item in counts)
+        if not unrendered:
+            return None
+        kinds = join_words([item.kind if found == 1 else f"{item.kind}s" for item in counts])
+        verb = "was" if unrendered == 1 else "were"
+        return Note(f"{unrendered} of {found:,} {kinds} {verb} not rendered", is_essential=True)
+
+    @property
+    def assumed_local(self) -> set[str]:
+        """The paths for which memqos has taken a Git source to be this repository."""
+        return {str(item.error) for item in self._with_cause(Cause.ASSUMED_LOCAL)}
+
+    @property
+    def unrendered_releases(self) -> list[Declaration]:
+        """The releases whose pods are missing from the scan."""
+        problems = (item for item in self.problems if item.cause not in ASSUMPTIONS)
+        return list({item.subject: item for item in _releases(problems)}.values())
+
+    def _case(self, problem: Problem, subject: Identity) -> Case:
+        has_downloads = self.options.chart_directory is not None
+        return Case(problem, subject, self.options.verbose, has_downloads)
+
+    def _findings(self, problems: Iterable[Problem]) -> Iterable[Finding]:
+        """Return one for each cause, so that a baseline that accepts one does not hide another."""
+        findings: dict[tuple[str, str, str | None], Finding] = {}
+        for problem in problems:
+            if problem.subject:
+                finding = as_finding(self._case(problem, problem.subject))
+                cause = finding.subject, finding.evidence["reason"], finding.evidence.get("field")
+                findings.setdefault(cause, finding)
+        return findings.values()
+
+    def _notes(self) -> Iterator[Note]:
+        paths: dict[SkipReason, list[str]] = {}
+        for path, reason in self.skipped:
+            paths.setdefault(reason, []).append(path)
+        for reason, names in paths.items():
+            if reason in _SKIPPED:
+                adjective, noun = _SKIPPED[reason]
+                count = counted(len(names), f"{adjective} {noun}")
+                if reason is SkipReason.EXCLUDED:  # A pattern can match far more than was meant.
+                    noun = f"{adjective} {noun}"
+                message = f"skipped {count}: {format_names(set(names))}"
+                yield Note(message, skipped=(len(names), noun), is_detail=reason in _ROUTINE)
+        for reason, label in _NOT_BY_ITSELF.items():
+            skipped = set(paths.get(reason, ()))
+            routine = set()
+            if reason is SkipReason.INCLUDED:
+                routine = {path for path in skipped if not seems_to_be_environment(path)}
+            for note in list_paths(label, None, skipped - routine, complete=self.options.verbose):
+                yield evolve(note, is_essential=True)
+            for note in list_paths(label, None, routine, complete=self.options.verbose):
+                yield evolve(note, is_detail=True)
+        if shortfall := self.shortfall:
+            yield shortfall
+        yield from self.details
+
+    def _scope(self) -> Report:
+        """Say what the repository does not have, and what memqos has assumed instead."""
+        gaps = {needs: phrase for needs, phrase in self._gaps_in_scope() if phrase}
+        skipped = [SkippedCheck("helm-releases", needs, phrase=gaps[needs]) for needs in gaps]
+        notes = [Note(f"did not check {gaps[needs]}", needs, is_essential=True) for needs in gaps]
+        if charts := self.assumed_local:
+            message = f"assumed that the Git source for {format_names(charts)} is this repository"
+            notes.append(Note(message, is_essential=True, cause=Cause.ASSUMED_LOCAL))
+        if incomplete := self._with_cause(Cause.VALUES_IN_CLUSTER):
+            message = (
+                f"rendered {_names(incomplete)} without the values in Secrets or encrypted files, "
+                "or in ConfigMaps that the repository lacks"
+            )
+            notes.append(Note(message, is_essential=True))
+        if policies := self._with_cause(Cause.UNKNOWN_POLICY):
+            message = (
+                f"applied the LimitRanges and quotas of {_names(policies)} without the sizes that "
+                "are variables"
+            )
+            notes.append(Note(message, is_essential=True))
+        return Report(skipped=skipped, notes=notes)
+
+    def _gaps_in_scope(self) -> Iterator[tuple[MissingInput, str]]:
+        """Yield the words for what the repository does not have, after what would supply it."""
+        if remote := self._with_cause(Cause.NOT_DOWNLOADED):
+            charts = "chart" if len(remote) == 1 else "charts"
+            yield MissingInput.DOWNLOADED_CHARTS, f"the remote {charts} of {_count(remote)}"
+        phrases = [
+            f"the pods of {_count(group)} ({_names(group)}), because {group[0].error}"
+            for group in group_by(self._with_cause(Cause.ELSEWHERE), lambda item: str(item.error))
+        ]
+        if unknown := self._with_cause(Cause.UNKNOWN_SIZE):
+            phrases.append(f"the pods of {_names(unknown)} whose sizes are variables")
+        yield MissingInput.RENDERED_RELEASES, "; ".join(phrases)
+
+    def _with_cause(self, cause: Cause) -> list[Problem]:
+        return [problem for problem in self.problems if problem.cause is cause]
+
+
+def _releases(problems: Iterable[Problem]) -> list[Declaration]:
+    return [problem.release for problem in problems if problem.release]
+
+
+def _count(problems: Iterable[Problem]) -> str:
+    kinds = Counter(item.kind for item in _releases(problems))
+    return join_words([counted(count, kind) for kind, count in sorted(kinds.items())])
+
+
+def _names(problems: Iterable[Problem]) -> str:
+    return format_names({item.name for item in _releases(problems)})

@@ -1,0 +1,243 @@
+"""Tell which entries of a baseline a scan can confirm or refute.
+
+Several runs can share a baseline: one for each folder, or one for the repository and one for the
+piped output of another tool. If a run does not report an entry's finding, the mistake is fixed
+only if that run has looked where the finding came from.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Set as AbstractSet
+from functools import cached_property
+
+from attrs import frozen
+
+from memqos.base.subjects import Subject
+from memqos.manifests.manifest_set import ManifestSet
+from memqos.reporting.baseline import BaselineEntry
+from memqos.reporting.rules.manifests import NOT_RENDERED, UNREAD_VALUE
+from memqos.reporting.rules.memory_qos import LIMIT_BELOW_PAGE, LIMIT_TOO_SMALL, REQUEST_BELOW_PAGE
+from memqos.repository.files.errors import Cause
+from memqos.repository.files.paths import is_below
+from memqos.repository.problems import Identity
+from memqos.repository.report.record import ASSUMPTIONS
+from memqos.repository.review.scan import Scan
+from memqos.repository.search.inventory import SkipReason
+
+
+# With other paths or with downloaded charts, a run gets further, and can fail for another cause.
+_LACKS_CHART = (Cause.NOT_DOWNLOADED, Cause.ELSEWHERE, Cause.DEPENDENCY)
+_SEEN_AS_WRITTEN = (LIMIT_BELOW_PAGE.code, LIMIT_TOO_SMALL.code, REQUEST_BELOW_PAGE.code)
+_NOT_SEARCHED = (SkipReason.EXCLUDED, SkipReason.FOREIGN, SkipReason.DIRECTORY_LINK)
+
+
+@frozen(kw_only=True, slots=False)
+class CheckedPart:
+    """The part of a repository that a scan has checked. Its own sets of files have real paths.
+
+    Attributes:
+        scan: The scan.
+        pipes: The named inputs that no later run can read again.
+        missing_files: The files of the entries that no longer exist, as they are stored.
+    """
+
+    scan: Scan
+    pipes: Collection[str]
+    missing_files: Collection[str]
+
+    def covers(self, entry: BaselineEntry) -> bool:
+        """Return whether the scan has checked the file of an entry, or got its object piped."""
+        file = self._file_of(entry)
+        if not entry.pod:  # It is about the node, or about a setting of kubelet.
+            configs = self._real(self.scan.inventory.options.config_files)
+            was_renamed = bool(configs) and entry.file in self.missing_files
+            return not entry.file or was_renamed or _has(configs, file)
+        if entry.pod in self.piped_subjects:
+            return True
+        if not entry.file:  # Its object was piped to another run.
+            return False
+        if _has(self._named, file):
+            return not self.may_hide(entry)
+        # An overlay or a release among the paths takes its objects from other folders.
+        is_read_object = Subject.parse(entry.pod).kind and entry.pod in self._read_subjects
+        return bool(is_read_object) and file in self._source_files and not self.may_hide(entry)
+
+    def may_hide(self, entry: BaselineEntry) -> bool:
+        """Return whether an entry can be for something that was skipped, or was not rendered."""
+        if not (entry.pod and entry.file) or entry.file in self.missing_files:
+            return False
+        subject, file = Subject.parse(entry.pod), self._file_of(entry)
+        if self._waits_for_rendering(entry):
+            return True
+        if subject.kind is None:
+            return self._is_skipped(file)
+        if entry.pod in self._read_subjects:
+            return False
+        if entry.code in _SEEN_AS_WRITTEN and (subject.object_path, file) in self._written_blocks:
+            return False
+        # The object was either deleted, or it is in the output that is missing.
+        return self._is_skipped(file) or (self._is_incomplete and file not in self._workload_files)
+
+    def may_come_from_elsewhere(self, entry: BaselineEntry) -> bool:
+        """Return whether an entry can be for a release or an overlay outside the named paths.
+
+        The findings of those can point into a chart or a base that is among the paths.
+        """
+        if self.is_whole or entry.pod in self.piped_subjects or not Subject.parse(entry.pod).kind:
+            return False
+        if is_below(self._file_of(entry), self._bare_charts):
+            # If a chart has a fixed name for an object, a release elsewhere has the same.
+            return "release-name" not in entry.pod
+        return entry.pod not in self._read_subjects and entry.file not in self.missing_files
+
+    @cached_property
+    def is_whole(self) -> bool:
+        """Whether the named paths include the whole repository."""
+        inventory = self.scan.inventory
+        return _has(self._named, inventory.paths.real(inventory.options.settings_directory))
+
+    @cached_property
+    def piped_subjects(self) -> set[str]:
+        """The subjects that came from the `pipes`."""
+        return {name for name, source in _subjects_in(self.scan.plain) if source in self.pipes}
+
+    def _waits_for_rendering(self, entry: BaselineEntry) -> bool:
+        """Return whether only a rendering that is missing can show an entry's finding."""
+        subject, file = Subject.parse(entry.pod), self._file_of(entry)
+        if entry.code == NOT_RENDERED.code:
+            return (subject.object_path if subject.kind else file) in self._without_chart
+        if entry.code == UNREAD_VALUE.code or entry.cause == "unapplied-values":
+            if subject.kind:
+                return subject.object_path in self._unrendered_releases
+            return self._is_incomplete and file not in self._source_files
+        # If a folder cannot be built, its objects are read without the edits of their deployer.
+        return file in self._failed_deployers and not subject.has_api_group
+
+    def _is_skipped(self, file: str) -> bool:
+        was_read_anyway = file in self._named or file in self._source_files
+        return _has(self._skipped, file) and not was_read_anyway
+
+    @cached_property
+    def _named(self) -> set[str]:
+        return self._real(name for name in self.scan.inventory.named if name not in self.pipes)
+
+    @cached_property
+    def _skipped(self) -> set[str]:
+        inventory = self.scan.inventory
+        paths = [path for path, reason in inventory.skipped if reason in _NOT_SEARCHED]
+        # A link to a directory is skipped, but the directory itself can have been searched.
+        places = {*map(inventory.paths.absolute, paths), *inventory.excluded}
+        return places | inventory.excluded_inputs
+
+    @cached_property
+    def _source_files(self) -> set[str]:
+        """The files of what was rendered. They can be outside the named paths."""
+        targets = self.scan.targets.values()
+        return self._real(file for target in targets for file in target.source_files)
+
+    @cached_property
+    def _bare_charts(self) -> set[str]:
+        charts = (item.chart for item in self.scan.rendered if not item.identity.release)
+        return self._real(chart.directory for chart in charts if chart)
+
+    @cached_property
+    def _read_subjects(self) -> set[str]:
+        """Each object under both of its names: with its definition, and without."""
+        real = self.scan.inventory.paths.real
+        stand_ins = {
+            target.name
+            for target in self.scan.rendered
+            if real(target.source.directory) in self._unbuilt_inputs
+        }
+        subjects = {item.name for item in self._unrendered if item.release}
+        subjects.update(item.name for item in self.scan.rendered if item.identity.release)
+        for target, manifests in self.scan.targets.items():
+            for name, source in _subjects_in(manifests):
+                if target not in stand_ins and real(source) not in self._unbuilt_inputs:
+                    subjects.add(name if "@" in name else f"{name}@{target or source}")
+        return subjects | {Subject.parse(name).object_path for name in subjects}
+
+    @cached_property
+    def _written_blocks(self) -> set[tuple[str, str]]:
+        """The object and the file of each block that is checked even if nothing renders it."""
+        real = self.scan.inventory.paths.real
+        return {(block.subject, real(block.source)) for block in self.scan.plain.amounts}
+
+    @cached_property
+    def _workload_files(self) -> set[str]:
+        """The manifests with workloads, if nothing that is missing can take objects from them."""
+        charts = {target.name for target in self.scan.rendered if target.chart}
+        files = self._real(
+            workload.origin or workload.source
+            for name, manifests in self.scan.targets.items()
+            if name not in charts
+            for workload in manifests.definitions.values()
+        )
+        return files - self._unbuilt_inputs - self._real(item.file for item in self._unrendered)
+
+    @cached_property
+    def _unbuilt_inputs(self) -> set[str]:
+        """The inputs of the kustomizations that are excluded or do not build.
+
+        A base is then built in the place of its overlay, and can lack the overlay's mistakes.
+        """
+        inventory = self.scan.inventory
+        failed = self._real(item.file for item in self._unrendered)
+        inputs = set(inventory.excluded_inputs)
+        for kustomization in inventory.kustomizations.values():
+            if inventory.paths.real(kustomization.file) in failed:
+                inputs.update(kustomization.inputs.paths)
+        return inputs
+
+    @cached_property
+    def _unrendered(self) -> list[Identity]:
+        problems = self.scan.record.problems
+        return [
+            item.subject for item in problems if item.subject and item.cause not in ASSUMPTIONS
+        ]
+
+    @cached_property
+    def _unrendered_releases(self) -> set[str]:
+        return {Subject.parse(item.name).object_path for item in self._unrendered if item.release}
+
+    @cached_property
+    def _failed_deployers(self) -> set[str]:
+        deployers = (item for item in self._unrendered if item.release and not item.is_release)
+        return self._real(item.file for item in deployers)
+
+    @cached_property
+    def _without_chart(self) -> set[str]:
+        """The releases, and the files of the charts, that lack a chart or a dependency."""
+        real = self.scan.inventory.paths.real
+        subjects = (
+            item.subject for item in self.scan.record.problems if item.cause in _LACKS_CHART
+        )
+        return {
+            Subject.parse(item.name).object_path if item.release else real(item.file)
+            for item in subjects
+            if item
+        }
+
+    @property
+    def _is_incomplete(self) -> bool:
+        return bool(self._unrendered or self.scan.inventory.excluded)
+
+    def _file_of(self, entry: BaselineEntry) -> str:
+        inventory = self.scan.inventory
+        root = inventory.paths.real(inventory.options.settings_directory)
+        return inventory.paths.real(posixpath.join(root, entry.file))
+
+    def _real(self, files: Iterable[str]) -> set[str]:
+        return set(map(self.scan.inventory.paths.real, files))
+
+
+def _subjects_in(manifests: ManifestSet) -> Iterator[tuple[str, str]]:
+    """Yield what a finding about a target's objects can name, each with its source."""
+    yield from ((path, item.source) for path, item in manifests.definitions.items())
+    yield from ((block.subject, block.source) for block in manifests.amounts)
+
+
+def _has(paths: AbstractSet[str], file: str) -> bool:
+    return file in paths or is_below(file, paths)

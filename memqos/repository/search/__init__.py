@@ -1,0 +1,1 @@
+"""Step 1: what the search has found, and what each file is for."""
