@@ -34,7 +34,7 @@ from memqos.repository.downloads.remote_chart import RemoteChart
 from memqos.repository.downloads.results import (
     Download,
     DownloadError,
-    Problem,
+    DownloadProblem,
     explain_storage_error,
 )
 from memqos.repository.downloads.versions import (
@@ -154,7 +154,7 @@ def _add_repository(url: str, helm: OnlineHelm) -> _Repository:
         helm.run(["repo", "add", _SOURCE, url], server_of(url))
     index = Path(helm.scratch, _INDEX_FILE)
     if not index.is_file():  # Helm 3 does not always report that an update has failed.
-        raise DownloadError(Problem.OTHER, "Helm could not get the repository's index")
+        raise DownloadError(DownloadProblem.OTHER, "Helm could not get the repository's index")
     if index.stat().st_size > online_helm.MAX_DOWNLOAD_BYTES:
         raise too_large(online_helm.MAX_DOWNLOAD_BYTES)
     return _Repository(settings, index)
@@ -180,7 +180,7 @@ def _choose_version(chart: RemoteChart, links: Mapping[str, str], helm: OnlineHe
         version = next((item["version"] for item in json.loads(found)), None)
     if version is None or version not in links:
         lacking = "no such version" if links else "no chart of that name"
-        raise DownloadError(Problem.NOT_FOUND, f"the repository has {lacking}")
+        raise DownloadError(DownloadProblem.NOT_FOUND, f"the repository has {lacking}")
     return version
 
 
@@ -203,12 +203,12 @@ def _checked_chart(unpacked: Path) -> Path:
         status = path.lstat()
         size += status.st_size
         if not (stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)):
-            raise DownloadError(Problem.OTHER, "the chart has a link or a special file")
+            raise DownloadError(DownloadProblem.OTHER, "the chart has a link or a special file")
         if count > MAX_FILES or size > MAX_BYTES:
             message = f"the chart has more than {MAX_FILES} files or {MAX_BYTES >> 20} MiB"
-            raise DownloadError(Problem.TOO_LARGE, message)
+            raise DownloadError(DownloadProblem.TOO_LARGE, message)
     if len(charts) != 1:
-        raise DownloadError(Problem.OTHER, "the download is not a chart")
+        raise DownloadError(DownloadProblem.OTHER, "the download is not a chart")
     # Helm applies this file to a directory, but not to the archive that a cluster installs.
     with suppress(FileNotFoundError, IsADirectoryError):
         (charts[0] / HELMIGNORE).unlink()

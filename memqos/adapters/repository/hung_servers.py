@@ -13,7 +13,7 @@ from threading import Event
 
 from memqos.errors import InputError
 from memqos.repository.downloads.addresses import Server
-from memqos.repository.downloads.results import DownloadError, Problem
+from memqos.repository.downloads.results import DownloadError, DownloadProblem
 
 
 class HungServers:
@@ -38,7 +38,7 @@ class HungServers:
             yield _AnyEvent(stop, hangs)
         except DownloadError as error:
             has_answered = self._successes[server.authority] > earlier_successes
-            if error.problem is Problem.TIMEOUT and not has_answered:
+            if error.problem is DownloadProblem.TIMEOUT and not has_answered:
                 hangs.set()
             raise
         except InputError:  # This is how a stopped tool ends.
@@ -61,5 +61,5 @@ class _AnyEvent(Event):
 
 def _given_up() -> DownloadError:
     return DownloadError(
-        Problem.TIMEOUT, "the server did not respond for another chart; try again"
+        DownloadProblem.TIMEOUT, "the server did not respond for another chart; try again"
     )

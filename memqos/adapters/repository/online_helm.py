@@ -22,7 +22,7 @@ from memqos.repository.downloads.addresses import (
     require_public_addresses,
     require_public_name,
 )
-from memqos.repository.downloads.results import DownloadError, Problem, explain_helm_error
+from memqos.repository.downloads.results import DownloadError, DownloadProblem, explain_helm_error
 from memqos.repository.files.errors import RenderError, ToolError
 
 
@@ -54,7 +54,7 @@ class Trust:
             found = socket.getaddrinfo(server.host, None, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError):
             message = f"the name {server.host} cannot be resolved; check the URL and the network"
-            raise DownloadError(Problem.UNREACHABLE, message) from None
+            raise DownloadError(DownloadProblem.UNREACHABLE, message) from None
         require_public_addresses(server, (str(address[0]) for *_, address in found))
 
 
@@ -104,7 +104,7 @@ class OnlineHelm:
                 max_read_bytes=MAX_DOWNLOAD_BYTES,
             )
         except ToolTimeoutError as error:
-            raise DownloadError(Problem.TIMEOUT, f"{error}; try again") from None
+            raise DownloadError(DownloadProblem.TIMEOUT, f"{error}; try again") from None
         except ToolSizeError:
             raise too_large(MAX_DOWNLOAD_BYTES) from None
         except (RenderError, ToolError) as error:
@@ -137,4 +137,6 @@ class OnlineHelm:
 
 def too_large(limit: int) -> DownloadError:
     """Return the error for a download that exceeds a limit in bytes."""
-    return DownloadError(Problem.TOO_LARGE, f"the download is larger than {limit >> 20} MiB")
+    return DownloadError(
+        DownloadProblem.TOO_LARGE, f"the download is larger than {limit >> 20} MiB"
+    )

@@ -14,7 +14,13 @@ from typing import NamedTuple
 
 from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.tracing.templates import Template, is_named_after
-from memqos.memory_qos.plan.block_checks import LIMIT, REQUEST, AmountKey, Problem, amount_finding
+from memqos.memory_qos.plan.block_checks import (
+    LIMIT,
+    REQUEST,
+    AmountKey,
+    BlockProblem,
+    amount_finding,
+)
 from memqos.reporting.findings import Finding
 
 
@@ -25,13 +31,15 @@ _PATH_KEY = re.compile(r"[\w-]+")
 class Trace(NamedTuple):
     """Where in a chart a problem comes from."""
 
-    likeliest: Problem | None  # None if there is no candidate, or a tie
-    possible: Sequence[Problem] = ()  # where the user should look, if `likeliest` is uncertain
+    likeliest: BlockProblem | None  # None if there is no candidate, or a tie
+    possible: Sequence[
+        BlockProblem
+    ] = ()  # where the user should look, if `likeliest` is uncertain
 
 
 def trace_in_chart(
-    rendered: Problem,
-    candidates: Sequence[Problem],
+    rendered: BlockProblem,
+    candidates: Sequence[BlockProblem],
     values: Sequence[ResourcesBlock],
     template: Template,
 ) -> Trace:
@@ -62,7 +70,9 @@ def trace_request(
     return _choose_in_chart(_problem_at(rendered, key, finding), candidates, template)
 
 
-def trace_in_kustomization(rendered: Problem, candidates: Sequence[Problem]) -> Problem | None:
+def trace_in_kustomization(
+    rendered: BlockProblem, candidates: Sequence[BlockProblem]
+) -> BlockProblem | None:
     """Return the base or patch that a problem comes from, or None if that is not clear."""
     if rendered.depends_on_qos_class:
         # A base does not show the final QoS class, so `FindingMerger` omits its problem from the
@@ -82,7 +92,7 @@ def trace_in_kustomization(rendered: Problem, candidates: Sequence[Problem]) -> 
 
 
 def _choose_in_chart(
-    rendered: Problem, candidates: Sequence[Problem], template: Template
+    rendered: BlockProblem, candidates: Sequence[BlockProblem], template: Template
 ) -> Trace:
     """Choose among the candidates, trying the strongest evidence first."""
     block = rendered.block
@@ -112,8 +122,8 @@ def _choose_in_chart(
 
 
 def _conflicting_overrides(
-    rendered: Problem, values: Sequence[ResourcesBlock], template: Template
-) -> list[Problem]:
+    rendered: BlockProblem, values: Sequence[ResourcesBlock], template: Template
+) -> list[BlockProblem]:
     """Return candidates for a request and a limit that conflict only after Helm has merged them.
 
     If values.yaml sets a limit of 1Gi and another file a request of 2Gi, neither has the problem
@@ -139,12 +149,14 @@ def _conflicting_overrides(
     return []
 
 
-def _problem_at(block: ResourcesBlock, key: AmountKey, finding: Finding) -> Problem:
+def _problem_at(block: ResourcesBlock, key: AmountKey, finding: Finding) -> BlockProblem:
     """Repeat a finding at the line of one of a block's amounts."""
-    return Problem(block, amount_finding(block, key, finding.rule, finding.message))
+    return BlockProblem(block, amount_finding(block, key, finding.rule, finding.message))
 
 
-def _likeliest(rendered: ResourcesBlock, candidates: Sequence[Problem]) -> Problem | None:
+def _likeliest(
+    rendered: ResourcesBlock, candidates: Sequence[BlockProblem]
+) -> BlockProblem | None:
     """Return the candidate that is most like a rendered block, or None if there is a tie."""
     scores = [_likeness(item.block, rendered) for item in candidates]
     best = max(scores, default=())

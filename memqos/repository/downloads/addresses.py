@@ -12,7 +12,7 @@ from fnmatch import fnmatchcase
 from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address
 from typing import NamedTuple
 
-from memqos.repository.downloads.results import DownloadError, Problem
+from memqos.repository.downloads.results import DownloadError, DownloadProblem
 
 
 # https://user:password@charts.example.com:8443/stable?token=1, or oci://[2001:db8::1]/charts
@@ -59,7 +59,7 @@ def server_of(url: str) -> Server:
     match = _URL.fullmatch(url)
     if match is None or _may_have_longer_login(url, match):
         message = "it needs a valid https:// or oci:// URL, with percent-encoded symbols"
-        raise DownloadError(Problem.INVALID_SOURCE, message)
+        raise DownloadError(DownloadProblem.INVALID_SOURCE, message)
     scheme, host, authority = map(str.lower, match.group("scheme", "host", "authority"))
     return Server(scheme, host.strip("[]"), authority)
 
@@ -94,7 +94,9 @@ def require_public_name(server: Server) -> None:
     """
     name = server.host.rstrip(".")
     if server.scheme == "http":
-        raise DownloadError(Problem.REFUSED_HOST, f"{server.authority} would get plain HTTP")
+        raise DownloadError(
+            DownloadProblem.REFUSED_HOST, f"{server.authority} would get plain HTTP"
+        )
     if name.rpartition(".")[2] == "localhost":
         raise _not_public(server)
     if ":" in name or re.fullmatch(_ENDS_IN_NUMBER, name):
@@ -126,4 +128,4 @@ def is_public(text: str) -> bool:
 
 
 def _not_public(server: Server) -> DownloadError:
-    return DownloadError(Problem.REFUSED_HOST, f"{server.host} is not at a public address")
+    return DownloadError(DownloadProblem.REFUSED_HOST, f"{server.host} is not at a public address")

@@ -14,7 +14,7 @@ from contextlib import suppress
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
 from memqos.formats.fields import list_at, lookup, text_at
-from memqos.repository.downloads.results import DownloadError, Problem
+from memqos.repository.downloads.results import DownloadError, DownloadProblem
 
 
 #: The name of the only chart in the result of `index_with`.
@@ -54,7 +54,9 @@ def _entries_of(index: bytes, name: str) -> list[object]:
     try:
         return list_at(lookup(_parse(index), "entries"), name)
     except InputError:  # Its message could quote the response.
-        raise DownloadError(Problem.OTHER, "memqos cannot parse the repository's index") from None
+        raise DownloadError(
+            DownloadProblem.OTHER, "memqos cannot parse the repository's index"
+        ) from None
 
 
 def _lines_of(name: str, index: bytes, first_chart: re.Match[bytes]) -> bytes:
@@ -74,6 +76,6 @@ def _lines_of(name: str, index: bytes, first_chart: re.Match[bytes]) -> bytes:
 def _parse(content: bytes) -> object:
     if len(content) > _MAX_PARSED_BYTES:
         message = f"the index has more than {_MAX_PARSED_BYTES >> 20} MiB to parse"
-        raise DownloadError(Problem.TOO_LARGE, message)
+        raise DownloadError(DownloadProblem.TOO_LARGE, message)
     documents = parse_documents(content, "index", raw_keys=("version",), allow_repeated_keys=True)
     return documents[0].data if documents else None

@@ -18,7 +18,7 @@ from memqos.reporting.serialize import document
 from memqos.repository.downloads.remote_chart import RemoteChart
 
 
-class Problem(StrEnum):
+class DownloadProblem(StrEnum):
     """Why a chart was not downloaded."""
 
     INVALID_SOURCE = "invalid-source"
@@ -36,61 +36,69 @@ class Problem(StrEnum):
 class DownloadError(MemqosError):
     """One chart cannot be downloaded. Only `tool_message` can quote a server's response."""
 
-    def __init__(self, problem: Problem, message: str, tool_message: str = "") -> None:
+    def __init__(self, problem: DownloadProblem, message: str, tool_message: str = "") -> None:
         super().__init__(message)
         self.problem = problem
         self.tool_message = tool_message
 
 
 _NEEDS = {
-    Problem.REFUSED_HOST: MissingInput.ALLOWED_HOST,
-    Problem.DENIED: MissingInput.CHART_LOGINS,
+    DownloadProblem.REFUSED_HOST: MissingInput.ALLOWED_HOST,
+    DownloadProblem.DENIED: MissingInput.CHART_LOGINS,
 }
 # Go and Python word these alike, except for the first letter.
 _FULL_DISK = "(?i)no space left on device|disk quota exceeded"
 _FREE_SPACE = "the disk is full; free some space for the chart directory and for $TMPDIR"
 # The first pattern that matches Helm's error decides.
 _HELM_ERRORS = (
-    (_FULL_DISK, Problem.DISK_FULL, _FREE_SPACE),
+    (_FULL_DISK, DownloadProblem.DISK_FULL, _FREE_SPACE),
     # failed to fetch https://a.example/index.yaml : 401 Unauthorized
     # GET "https://a.example/token": response status code 403: denied
     (
         r"(?: :|status code) 40[13]\b|credential not found",
-        Problem.DENIED,
+        DownloadProblem.DENIED,
         "the server asks for a login, or hides that it has no such chart",
     ),
     # failed to perform "FetchReference" on source: a.example/web:9.9.9: not found
     (
         r"(?: :|status code) 404\b|: not found|locate (?:a version|any tags)",
-        Problem.NOT_FOUND,
+        DownloadProblem.NOT_FOUND,
         "the server does not have it; check the URL, the name and the version",
     ),
     (
         "improper constraint",
-        Problem.INVALID_SOURCE,
+        DownloadProblem.INVALID_SOURCE,
         "Helm needs a semantic version, a range of them or a digest",
     ),
     # Helm 3.16 cannot pull a digest.
-    ("invalid_reference: invalid tag", Problem.OTHER, "Helm rejects that version; upgrade Helm"),
+    (
+        "invalid_reference: invalid tag",
+        DownloadProblem.OTHER,
+        "Helm rejects that version; upgrade Helm",
+    ),
     (
         "larger than the maximum|out of memory",
-        Problem.TOO_LARGE,
+        DownloadProblem.TOO_LARGE,
         "it is too large for Helm",
     ),
-    ("Timeout exceeded|deadline exceeded|timeout", Problem.TIMEOUT, "the server did not respond"),
+    (
+        "Timeout exceeded|deadline exceeded|timeout",
+        DownloadProblem.TIMEOUT,
+        "the server did not respond",
+    ),
     (
         "x509: ",
-        Problem.UNREACHABLE,
+        DownloadProblem.UNREACHABLE,
         "its certificate is not trusted; for a private authority, set SSL_CERT_FILE",
     ),
     (
         "proxyconnect",
-        Problem.UNREACHABLE,
+        DownloadProblem.UNREACHABLE,
         "the proxy cannot be reached, or the server redirects to plain HTTP",
     ),
     (
         r"dial tcp|connection reset|HTTP response to HTTPS|(?: :|status code) (?:429|5\d\d)\b",
-        Problem.UNREACHABLE,
+        DownloadProblem.UNREACHABLE,
         "the server is not available; check the URL, or try again",
     ),
 )
@@ -102,14 +110,14 @@ def explain_helm_error(tool_message: str) -> DownloadError:
         if re.search(pattern, tool_message):
             return DownloadError(problem, message, tool_message)
     message = "Helm failed, probably because the URL does not lead to a valid chart"
-    return DownloadError(Problem.OTHER, message, tool_message)
+    return DownloadError(DownloadProblem.OTHER, message, tool_message)
 
 
 def explain_storage_error(reason: str) -> DownloadError:
     """Describe the operating system's reason for not saving a download."""
     if re.search(_FULL_DISK, reason):
-        return DownloadError(Problem.DISK_FULL, _FREE_SPACE)
-    return DownloadError(Problem.OTHER, f"memqos cannot save it ({reason})")
+        return DownloadError(DownloadProblem.DISK_FULL, _FREE_SPACE)
+    return DownloadError(DownloadProblem.OTHER, f"memqos cannot save it ({reason})")
 
 
 class Download(NamedTuple):

@@ -7,7 +7,7 @@ from collections.abc import Collection
 
 from memqos.repository.downloads.ranges import is_in_range
 from memqos.repository.downloads.remote_chart import RemoteChart
-from memqos.repository.downloads.results import DownloadError, Problem
+from memqos.repository.downloads.results import DownloadError, DownloadProblem
 
 
 # v1.2.3-rc.1+build.5. A registry's tag has "_" in place of "+".
@@ -34,7 +34,7 @@ def require_pinned_version(chart: RemoteChart, stated: str | None) -> None:
     if is_version(chart.version) and not is_in_range(stated or "", chart.version):
         version = f"version {stated}" if stated else "no valid version"
         message = f"the server sent a chart that has {version}; pin another version"
-        raise DownloadError(Problem.WRONG_VERSION, message)
+        raise DownloadError(DownloadProblem.WRONG_VERSION, message)
 
 
 def find_version(version: str, available: Collection[str]) -> str | None:
@@ -61,7 +61,9 @@ def version_option(version: str) -> str:
         DownloadError: It can be neither.
     """
     if not re.fullmatch(_RANGE, version):
-        raise DownloadError(Problem.INVALID_SOURCE, "that is not a version or a range of versions")
+        raise DownloadError(
+            DownloadProblem.INVALID_SOURCE, "that is not a version or a range of versions"
+        )
     return f"--version={version.replace('_', '+')}"
 
 
@@ -72,7 +74,9 @@ def oci_arguments(chart: RemoteChart) -> list[str]:
         DownloadError: Its name or version is invalid.
     """
     if not re.fullmatch(_OCI_NAME, chart.name):
-        raise DownloadError(Problem.INVALID_SOURCE, "that is not a valid name in a registry")
+        raise DownloadError(
+            DownloadProblem.INVALID_SOURCE, "that is not a valid name in a registry"
+        )
     reference = f"{chart.url.rstrip('/')}/{chart.name}"
     if re.fullmatch(_DIGEST, chart.version):
         return [f"{reference}@{chart.version}"]

@@ -18,6 +18,7 @@ from memqos.errors import InputError
 from memqos.formats.fields import list_at, lookup, text_at
 from memqos.formats.helm_values import Parameter, Path, merge, parse_values, value_at
 from memqos.manifests.amounts import MEMORY_KEY
+from memqos.manifests.gitops import ARGO_APPLICATION, ARGO_APPLICATION_SET
 from memqos.manifests.names import PLACEHOLDER
 from memqos.manifests.wrong_keys import SIDES
 from memqos.repository.charts.cluster_needs import stated_apis
@@ -127,8 +128,8 @@ def _folders_of_set(
     return [*folders, *(evolve(folder, is_certain=False) for folder in uncertain)]
 
 
-APPLICATION = Deployer("Application.argoproj.io", _read_application, _folders_of_application)
-APPLICATION_SET = Deployer("ApplicationSet.argoproj.io", _read_application_set, _folders_of_set)
+APPLICATION = Deployer(ARGO_APPLICATION, _read_application, _folders_of_application)
+APPLICATION_SET = Deployer(ARGO_APPLICATION_SET, _read_application_set, _folders_of_set)
 
 
 def _folders_of(files: RepositoryFiles, application: object) -> list[Folder]:

@@ -16,7 +16,7 @@ from memqos.repository.releases.deployer import Deployer
 from memqos.repository.releases.model import Declaration, Provenance
 
 
-_ALL = (argo.APPLICATION, argo.APPLICATION_SET, flux.HELM_RELEASE, flux_folders.KUSTOMIZATION)
+_ALL = (argo.APPLICATION, argo.APPLICATION_SET, flux.RELEASE, flux_folders.KUSTOMIZATION)
 #: The kinds of objects that declare something to render, by kind and API group.
 DEPLOYERS: dict[str, Deployer] = {deployer.kind: deployer for deployer in _ALL}
 

@@ -13,6 +13,7 @@ from hashlib import sha256
 
 from memqos.errors import InputError
 from memqos.formats.fields import list_at, lookup, text_at
+from memqos.manifests.gitops import HELM_RELEASE
 from memqos.manifests.kinds import DATA_KINDS
 from memqos.repository.downloads.remote_chart import RemoteChart
 from memqos.repository.files.facts import Facts, RepositoryFiles
@@ -59,8 +60,8 @@ def _releases(
     return [*undefined, partial(_read_release, item, references, files)]
 
 
-HELM_RELEASE = Deployer(
-    "HelmRelease.helm.toolkit.fluxcd.io",
+RELEASE = Deployer(
+    HELM_RELEASE,
     _releases,
     referenced_kinds=(
         *DATA_KINDS,

@@ -8,10 +8,10 @@ from memqos.repository.downloads.addresses import (
     server_of,
     server_of_link,
 )
-from memqos.repository.downloads.results import DownloadError, Problem
+from memqos.repository.downloads.results import DownloadError, DownloadProblem
 
 
-def problem_of(url: str) -> Problem | None:
+def problem_of(url: str) -> DownloadProblem | None:
     try:
         require_public_name(server_of(url))
     except DownloadError as error:
@@ -47,11 +47,11 @@ def test_public_url_is_accepted(url: str) -> None:
 )
 @pytest.mark.parametrize("scheme", ["https", "oci"])
 def test_local_or_private_host_is_refused(scheme: str, host: str) -> None:
-    assert problem_of(f"{scheme}://{host}:443/charts") is Problem.REFUSED_HOST
+    assert problem_of(f"{scheme}://{host}:443/charts") is DownloadProblem.REFUSED_HOST
 
 
 def test_plain_http_is_refused() -> None:
-    assert problem_of("http://charts.example.com") is Problem.REFUSED_HOST
+    assert problem_of("http://charts.example.com") is DownloadProblem.REFUSED_HOST
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ def test_plain_http_is_refused() -> None:
     ],
 )
 def test_url_that_parsers_could_disagree_on_is_invalid(url: str) -> None:
-    assert problem_of(url) is Problem.INVALID_SOURCE
+    assert problem_of(url) is DownloadProblem.INVALID_SOURCE
 
 
 def test_one_private_address_of_a_name_is_enough_to_refuse_it() -> None:

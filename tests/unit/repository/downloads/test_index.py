@@ -7,7 +7,7 @@ import yaml
 
 from memqos.repository.downloads import index
 from memqos.repository.downloads.index import read_links
-from memqos.repository.downloads.results import DownloadError, Problem
+from memqos.repository.downloads.results import DownloadError, DownloadProblem
 
 
 INDEX = {
@@ -55,7 +55,7 @@ def test_only_the_lines_of_the_chart_count_toward_the_limit(
     assert read_links(yaml.safe_dump(INDEX).encode(), "web-extra") == {"3.0.0": "extra.tgz"}
     with pytest.raises(DownloadError) as raised:
         read_links(json.dumps(INDEX).encode(), "web-extra")
-    assert raised.value.problem is Problem.TOO_LARGE
+    assert raised.value.problem is DownloadProblem.TOO_LARGE
 
 
 def test_error_does_not_quote_the_index() -> None:
