@@ -33,6 +33,7 @@ from memqos.manifests.reader import ReadOptions
 from memqos.manifests.stated_facts import check_kernel, parse_capacity, parse_page_size
 from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.model import Plan
+from memqos.memory_qos.plan.choices import Choices
 from memqos.memory_qos.plan.what_if import WhatIf
 from memqos.reporting.baseline import Baseline, entries_in
 from memqos.reporting.report import Report, Status
@@ -83,7 +84,7 @@ class PlanOptions:
 class CommandOptions(PlanOptions):
     """Adds the options that only the command has.
 
-    See `NodeChoice`, `read_plan_input`, `PlanInput.plan` and `ScanOptions` for their meaning.
+    See `NodeChoice`, `read_plan_input`, `Choices`, `PlanInput.plan` and `ScanOptions`.
     """
 
     start: str = "."
@@ -103,6 +104,17 @@ class CommandOptions(PlanOptions):
     output_file: str | None = None
     verbose: bool = False
     progress: Progress = field(factory=Progress, repr=False, eq=False)
+
+    @property
+    def choices(self) -> Choices:
+        """The options that the planner gets."""
+        return Choices(
+            kubelet_version=known_minor_version(self.kubelet_version),
+            what_if=self.what_if,
+            driver=self.driver,
+            colocated=self.colocated,
+            allow_empty=self.allow_empty,
+        )
 
 
 @frozen(eq=False)
@@ -325,11 +337,7 @@ def _plan(
     }
     plan = inputs.plan(
         scan,
-        kubelet_version=known_minor_version(options.kubelet_version),
-        what_if=options.what_if,
-        driver=options.driver,
-        colocated=options.colocated,
-        allow_empty=options.allow_empty,
+        options.choices,
         fail_on=options.fail_on,
         suppressions=evolve(suppressions, unchecked_entries=unchecked),
         hidden_pods=options.hidden_pods,

@@ -32,18 +32,16 @@ PLAN_AGAIN = (
 )
 
 
-def complete_config_finding(
-    finding: Finding, plan: Plan, pods: Sequence[Pod], *, colocated: bool
-) -> Finding:
+def complete_config_finding(finding: Finding, plan: Plan, pods: Sequence[Pod]) -> Finding:
     """Choose a finding's fix, and then add its side effects. Other kinds of finding are unchanged.
 
-    `pods` and `colocated` are the arguments that `plan` was made with.
+    `pods` are those that `plan` was made with.
     """
     if finding.prevents_startup or finding.rule is rules.SETTING_IGNORED:
         finding = _prefer_working_setting(finding, plan)
     # These two problems hide the findings about Memory QoS, which appear once they are fixed.
     if finding.prevents_startup or finding.rule == rules.CGROUP_V1:
-        new_rules = _rules_broken_after(finding.advice.edits, plan, pods, colocated=colocated)
+        new_rules = _rules_broken_after(finding.advice.edits, plan, pods)
         if new_rules:
             finding = _with_side_effect(finding, new_findings_caution(new_rules))
     if finding.prevents_startup:
@@ -65,9 +63,7 @@ def _prefer_working_setting(finding: Finding, plan: Plan) -> Finding:
     return finding
 
 
-def _rules_broken_after(
-    edits: Sequence[Edit], plan: Plan, pods: Sequence[Pod], *, colocated: bool
-) -> set[Rule]:
+def _rules_broken_after(edits: Sequence[Edit], plan: Plan, pods: Sequence[Pod]) -> set[Rule]:
     """Plan the node again with the edits of a fix, and return the rules of the new findings."""
     if not edits:
         return set()
@@ -85,7 +81,7 @@ def _rules_broken_after(
     except InputError:  # The fix enables Memory QoS on a version that memqos cannot model.
         return set()
 
-    fixed = checked_plan(settings, node, pods, plan.driver, colocated=colocated)
+    fixed = checked_plan(settings, node, pods, plan.driver, colocated=plan.colocated)
     problem_of = attrgetter("rule", "subject", "path", "setting")
     known = {problem_of(finding) for finding in plan.report.findings}
     return {finding.rule for finding in fixed.report.findings if problem_of(finding) not in known}

@@ -100,8 +100,7 @@ def draft_plan(
 
     typos = (*misspellings(node_config, minor_version), *millibyte_warnings(node_config))
     findings = [
-        complete_config_finding(finding, plan, pods, colocated=colocated)
-        for finding in (*plan.report.findings, *typos)
+        complete_config_finding(finding, plan, pods) for finding in (*plan.report.findings, *typos)
     ]
     notes = _assumptions(plan, requested_version, has_config=config is not None)
     report = evolve(plan.report, findings=findings, notes=notes)

@@ -7,6 +7,7 @@ import pytest
 from memqos import plan_cgroups
 from memqos.kubelet.sources.files.loader import as_config
 from memqos.manifests.node import NodeFacts
+from memqos.memory_qos.plan.choices import Choices
 from memqos.memory_qos.plan.targets import ProposedChange, plan_targets
 from tests.support.plans import OFF, TIERED
 
@@ -60,7 +61,9 @@ def test_first_fix_completes_a_rollback_or_a_downgrade(
 ) -> None:
     change = ProposedChange(as_config(proposed), version)
 
-    plan = plan_targets(as_config(current), NodeFacts(), {}, kubelet_version=37, change=change)
+    plan = plan_targets(
+        as_config(current), NodeFacts(), {}, Choices(kubelet_version=37), change=change
+    )
 
     (finding,) = plan.report.findings
     assert [edit.fields for edit in finding.advice.edits] == [fields]
