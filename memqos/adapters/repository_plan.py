@@ -148,7 +148,7 @@ class PlanRun(NamedTuple):
     plan: Plan
     scan: Scan
     inputs: PlanInput
-    options: CommandOptions  # with the settings applied
+    options: CommandOptions
     settings: Settings
     suppressions: Suppressions
 
@@ -197,9 +197,8 @@ def plan_repository(
     settings = (
         Settings(path_from(start, SETTINGS_FILE)) if given.isolated else read_settings_file(start)
     )
-    run = run_plan(
-        [path_from(start, path) for path in _strings(paths)], _starting_at(start, given), settings
-    )
+    names = [path_from(start, path) for path in _strings(paths)]
+    run = run_plan(names, _with_settings(_starting_at(start, given), settings), settings)
     report = evolve(run.plan.report, fail_on=run.options.fail_on)
     return RepositoryPlan(evolve(run.plan, report=report))
 
@@ -219,8 +218,10 @@ def _starting_at(start: str, options: CommandOptions) -> CommandOptions:
 
 
 def run_plan(paths: Sequence[str], options: CommandOptions, settings: Settings) -> PlanRun:
-    """Do the work of `plan_repository` and of the command."""
-    options = _with_settings(options, settings)
+    """Do the work of `plan_repository` and of the command.
+
+    The options are final. The settings add only what no option has, such as the listed charts.
+    """
     Report().failures(options.fail_on)  # This rejects a misspelled selector before any work.
     has_input = paths or options.kubelet_config or options.node_root is not None
     if not (has_input or options.allow_empty):
@@ -250,7 +251,7 @@ def run_plan(paths: Sequence[str], options: CommandOptions, settings: Settings) 
 
 
 def _with_settings(options: CommandOptions, settings: Settings) -> CommandOptions:
-    """Take each option that the caller has left out from the settings."""
+    """Take each option that a program has left out from the settings, as click does for a user."""
 
     def setting(name: str) -> Sequence[str]:
         if name in PATH_PRESETS:
