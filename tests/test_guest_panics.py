@@ -12,7 +12,7 @@ from tests.support.guest_image import Image
 from tests.support.guest_node import GuestNode
 
 
-GUEST = Guest(Image((), (), (), Path("kernel"), Path("initrd"), Path("root")), {})
+GUEST = Guest(Image((), (), Path("kernel"), Path("initrd"), Path("root")), b"")
 READY = "GUEST: ready after 3.10 s\n"
 PANIC = "Oops: int3\n" + "call trace\n" * 60 + "Kernel panic - not syncing: Fatal exception\n"
 PORTS = {8000: 8000}

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from hack.release import zipapp
+from hack.release import conda
 from tests.support import guest, guest_node, standalone_node, tools
 from tests.support.control_plane import wait_for
 from tests.support.guest import GuestError
@@ -75,13 +75,15 @@ def test_debian_download_times_out(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     assert result.returncode == TIMED_OUT
 
 
-def test_pip_download_times_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    install_hanging("python", tmp_path, monkeypatch)
-    monkeypatch.setattr("sys.executable", "python")
-    monkeypatch.setattr(zipapp, "_DOWNLOAD_SECONDS", 0.01)
+@needs_loopback
+def test_download_for_the_archive_times_out(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(conda, "_DOWNLOAD_SECONDS", 0.01)
 
-    with pytest.raises(subprocess.TimeoutExpired):
-        zipapp.install(tmp_path)
+    with socket.create_server(("127.0.0.1", 0)) as silent, pytest.raises(TimeoutError):
+        url = f"http://127.0.0.1:{silent.getsockname()[1]}/python-1-0.conda"
+        conda._unpack(url, "00" * 32, tmp_path / "python")
 
 
 def test_conda_download_times_out_and_the_next_test_does_not_repeat_it(

@@ -9,9 +9,9 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     container:
-      # The build needs root, mounts and Debian's keyring.
+      # The build of the image needs apt and Debian's keyring.
       image: python:3.14-bookworm
-      options: --privileged --init
+      options: --init
     env:
       LANG: C.UTF-8
     steps:

@@ -12,7 +12,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.14", "3.15"]  # The oldest and newest versions for development.
+        python: ["3.14", "3.15"]
     steps:
     - uses: actions/checkout@v5
       with:

@@ -1,41 +1,57 @@
-"""Print the software bill of materials of a release in CycloneDX format."""
+"""Print the software bill of materials of a release in CycloneDX format.
+
+Usage: python -m hack.release.sbom ARCHIVE...
+"""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator
+import sys
+import tarfile
+from collections.abc import Iterable, Iterator, Mapping
 from importlib.metadata import distributions
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any
-from urllib.parse import quote, unquote
+from urllib.parse import quote, unquote, urlencode
 
-from hack.release.packages import install_cel
-from hack.release.zipapp import ROOT, install
 from memqos import __version__
 
 
-def python_packages() -> Iterator[dict[str, Any]]:
-    """List the bundled Python packages, including those that build the binary."""
-    with TemporaryDirectory() as directory:
-        install(Path(directory))
-        directories = [directory, str(ROOT / ".cache/debian-11/opt/builder")]
-        for python_version in ("3.9", "3.11"):  # of the binary and of the image
-            directories.append(f"{directory}/{python_version}")
-            install_cel(Path(directories[-1]), python_version)
-        for package in sorted(distributions(path=directories), key=lambda package: package.name):
-            license_name = package.metadata["License-Expression"] or package.metadata["License"]
-            yield component(
-                package.name, package.version, f"pkg:pypi/{package.name.lower()}", license_name
-            )
+#: The name of an archive's own bill of materials. memqos recognizes the archive by this file.
+FILE_NAME = "memqos.cdx.json"
+
+
+def python_packages(site: Path) -> Iterator[dict[str, Any]]:
+    """List the dependencies of memqos in a directory of packages."""
+    for package in sorted(distributions(path=[str(site)]), key=lambda package: package.name):
+        if package.name != "memqos":
+            metadata = package.metadata
+            license_name = metadata.get("License-Expression") or metadata.get("License")
+            purl = f"pkg:pypi/{package.name.lower().replace('_', '-')}"
+            yield component(package.name, package.version, purl, license_name)
+
+
+def conda_package(index: Mapping[str, str]) -> dict[str, Any]:
+    """Describe a package of conda-forge, given its index.json."""
+    name = index["name"]
+    entry = component(name, index["version"], f"pkg:conda/{name}", index["license"])
+    qualifiers = {"build": index["build"], "channel": "conda-forge", "subdir": index["subdir"]}
+    return {**entry, "purl": f"{entry['purl']}?{urlencode(qualifiers)}"}
+
+
+def archive_packages(path: Path) -> Iterator[dict[str, Any]]:
+    """List the packages in an archive."""
+    with tarfile.open(path) as archive:
+        file = archive.extractfile(f"memqos/{FILE_NAME}")
+        assert file is not None
+        yield from json.load(file)["components"]
 
 
 def debian_packages() -> Iterator[dict[str, Any]]:
-    """List the Debian packages in the binary and the image, if those were built."""
-    for directory in ("debian-11.debs", "image.debs"):
-        for path in sorted((ROOT / ".cache" / directory / "archives").glob("*.deb")):
-            name, version, _ = unquote(path.name).split("_")
-            yield component(name, version, f"pkg:deb/debian/{name}")
+    """List the Debian packages in the image, if it was built."""
+    for path in sorted(Path(__file__).parents[2].glob(".cache/image.debs/archives/*.deb")):
+        name, version, _ = unquote(path.name).split("_")
+        yield component(name, version, f"pkg:deb/debian/{name}")
 
 
 def component(
@@ -60,4 +76,5 @@ def build_sbom(parts: Iterable[dict[str, Any]]) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    print(json.dumps(build_sbom([*python_packages(), *debian_packages()]), indent=2))
+    bundled = [part for name in sys.argv[1:] for part in archive_packages(Path(name))]
+    print(json.dumps(build_sbom([*bundled, *debian_packages()]), indent=2))

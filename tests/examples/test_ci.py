@@ -5,6 +5,7 @@ import os
 import re
 import shlex
 import shutil
+import sys
 from pathlib import Path
 
 import pytest
@@ -15,8 +16,7 @@ from tests.support.examples import EXAMPLES, documents
 from tests.support.program import PROGRAM, memqos
 from tests.support.repositories import CHART, deployment, wrapper_chart, write_files
 from tests.support.snippets import run_shell, snippet, verdicts
-from tests.support.tools import run_tool
-from tests.support.zipapp import build_here
+from tests.support.tools import run_tool, tool
 
 
 CI = EXAMPLES / "ci"
@@ -68,7 +68,7 @@ def test_first_step_checks_flux_and_argo_cd_without_configuration(
         }
     )
     monkeypatch.setenv("HOME", str(work_tree.parent))
-    script = snippet("docs/ci.md", "memqos plan-cgroups .")
+    script = snippet("docs/ci.md", "~/.cache/memqos-charts")
 
     output = run_shell(with_loopback(script), work_tree)
 
@@ -308,13 +308,12 @@ def test_sarif_variant_passes_with_a_warning_and_uploads_it(repository: Path) ->
 
 @pytest.mark.tools
 def test_gitlab_job_reports_a_mistake_and_adds_nothing_to_the_package(
-    work_tree: Path, tmp_path: Path, chart_repository: str, monkeypatch: pytest.MonkeyPatch
+    work_tree: Path, chart_repository: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (job,) = yaml.safe_load(snippet("docs/ci.md", "artifacts:")).values()
     Path("Chart.yaml").write_text(wrapper_chart("shop", cache=chart_repository))
     Path(".helmignore").write_text(".memqos/")
     Path(".memqos").mkdir()
-    shutil.copy(build_here(tmp_path), ".memqos")
     Path(".memqos/victim").touch()
     Path(".memqos/report.xml").symlink_to("victim")
     monkeypatch.setenv("DOWNLOAD_DEPENDENCIES", "true")
@@ -336,21 +335,39 @@ def test_gitlab_job_reports_a_mistake_and_adds_nothing_to_the_package(
     assert {*packed.split()} == {".helmignore", "Chart.yaml", "charts", "values.yaml"}
 
 
-@pytest.mark.slow
-def test_gitlab_job_reads_a_tab_and_imports_nothing_from_the_checkout(
-    work_tree: Path, tmp_path: Path
+@pytest.mark.tools
+def test_gitlab_job_brings_its_programs_and_imports_nothing_from_the_checkout(
+    work_tree: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     (job,) = yaml.safe_load(snippet("docs/ci.md", "artifacts:")).values()
-    Path(".memqos").mkdir()
-    shutil.copy(build_here(tmp_path), ".memqos")
-    manifests = (CI / "pods.yaml").read_text()
-    Path("pods.yaml").write_text(manifests.replace("apps/v1", "apps/v1\t# comment"))
-    for name in ("zipfile", "yaml", "memqos"):
-        Path(f"{name}.py").write_text("raise SystemExit(9)")
+    wheel = [
+        sys.executable,
+        "-m",
+        "hatchling",
+        "build",
+        "-t",
+        "wheel",
+        "-d",
+        work_tree / ".memqos",
+    ]
+    run_shell(shlex.join(map(str, wheel)), EXAMPLES.parent)
+    write_files(
+        {
+            "shop/Chart.yaml": CHART,
+            "shop/templates/web.yaml": deployment(),
+            "base/kustomization.yaml": "resources: [db.yaml]",
+            "base/db.yaml": deployment(name="db"),
+            **{f"{name}.py": "raise SystemExit(9)" for name in ("pip", "yaml", "memqos")},
+        }
+    )
+    mamba = f'mamba() {{ {tool("micromamba")} "$@"; }}'
+    script = "\n".join([mamba, *job["before_script"], *job["script"]])
+    variables = {"PATH": os.defpath, "TMPDIR": str(tmp_path_factory.mktemp("job"))}
 
-    log = run_shell("\n".join(job["script"]), work_tree)
+    log = run_shell(script, work_tree, os.environ | variables)
 
     assert verdicts(log) == ["OK"]
+    assert "Checked 2 pods" in log
 
 
 def test_documented_annotation_ignores_the_finding(repository: Path) -> None:

@@ -5,10 +5,13 @@ import os
 import shutil
 import subprocess
 import sys
+from contextlib import suppress
+from hashlib import sha256
 from pathlib import Path
 
 import pytest
 
+from hack.release import archive
 from memqos import __version__
 from tests.support.examples import EXAMPLES
 from tests.support.repositories import deployment, wrapper_chart, write_files
@@ -26,6 +29,16 @@ NEW_USER.pop("SOURCE_DATE_EPOCH", None)  # Exported by the make that runs the te
 COMMIT = (
     "git init -q; git add .; git -c user.name=test -c user.email=test@example.com commit -qm test"
 )
+
+
+def newest_python() -> Path:
+    """Return a directory with python3.15 alone, so that python3 stays what it was."""
+    python = conda_program("python3.15", "python=3.15")
+    link = python.parents[1] / "alone" / python.name
+    link.parent.mkdir(exist_ok=True)
+    with suppress(FileExistsError):
+        link.symlink_to(f"../bin/{python.name}")
+    return link.parent
 
 
 @pytest.fixture
@@ -63,6 +76,27 @@ def test_pip_installs_the_program_the_plugin_and_completion(clone: Path) -> None
     assert output.splitlines()[-1].startswith("complete ")
 
 
+@pytest.mark.root
+def test_make_archive_needs_no_root_and_gives_the_same_bytes_anywhere(clone: Path) -> None:
+    clone = clone.rename(clone.with_name("my clone"))
+    make = snippet("docs/installation.md", "make archive")
+    variables = {"SOURCE_DATE_EPOCH": str(archive.EPOCH), "TZ": "Asia/Tokyo"}
+
+    run_shell(f"umask 077; unshare --map-user=1 --map-group=1 {make}", clone, NEW_USER | variables)
+
+    built = (clone / "dist/memqos-x86_64.tar.gz").read_bytes()
+    assert sha256(built).hexdigest() == sha256(archive.build("x86_64")).hexdigest()
+
+
+@pytest.mark.full
+def test_wheel_installs_on_a_node_that_has_python(clone: Path) -> None:
+    commands = snippet("docs/installation.md", "venv --clear").replace("sudo ", "")
+    commands = commands.replace("/opt/", "$PWD/opt/").replace("/usr/local/bin/", "hack/")
+    script = f"python3 -m pip wheel --no-deps .\n{commands}hack/memqos version"
+
+    assert f"memqos, version {__version__}" in run_shell(script, clone, NEW_USER)
+
+
 @pytest.mark.parametrize("installer", ["pipx", "uv"])
 def test_installer_puts_the_program_and_the_plugin_on_the_path(
     installer: str, clone: Path, tmp_path: Path
@@ -98,6 +132,7 @@ def test_pre_commit_installs_and_runs_the_hook(clone: Path, tmp_path: Path) -> N
         install -D '{EXAMPLES}/ci/kubelet-next.yaml' node/kubelet.yaml
         git init -q; git add .
         export PYTHONPATH='{tmp_path}/site' PRE_COMMIT_HOME='{tmp_path}/cache'
+        export PATH='{newest_python()}':$PATH
         python {PIP_INSTALL} --target "$PYTHONPATH" pre-commit
         python -m pre_commit run --verbose
     """
@@ -112,15 +147,18 @@ def run_workflow(clone: Path, inputs: dict[str, object], exit_code: int = 0) -> 
     workflow = (EXAMPLES / "ci/github-workflow.yaml").read_text(encoding="utf-8")
     workflow += f"      with: {json.dumps(inputs)}\n    - run: memqos version\n"
     write_files({".github/workflows/memory-qos.yaml": workflow})
+    helm = conda_program("helm", HELM)
     script = f"""
         {COMMIT}
-        export PATH='{clone.parent}/bin:{conda_program("helm", HELM).parent}':$PATH
+        # Debian's python3 is too old for memqos. uv finds the other one, and downloads nothing.
+        export PATH='{clone.parent}/bin:{helm.parent}:{newest_python()}:{os.defpath}'
         export ACT_DISABLE_VERSION_CHECK=1
         export XDG_CACHE_HOME='{clone.parent}/cache'
         '{conda_program("act", "act=0.2.87")}' pull_request -P ubuntu-24.04=-self-hosted \\
             --action-offline-mode --local-repository 'OWNER/memqos@COMMIT={clone}' \\
             --no-cache-server --artifact-server-addr 127.0.0.1 \\
-            --secret GITHUB_TOKEN=unused-token --env NO_COLOR=1 2>&1
+            --secret GITHUB_TOKEN=unused-token --env NO_COLOR=1 \\
+            --env UV_PYTHON_DOWNLOADS=never 2>&1
     """
     return run_shell(script, Path(), NEW_USER, exit_code)
 

@@ -192,7 +192,7 @@ def test_watcher_is_protected_from_memory_pressure_and_always_restarts() -> None
 def test_watcher_uses_notify_watchdog_and_reload() -> None:
     assigned = dict(settings(SYSTEMD / WATCH))
 
-    assert (assigned["Type"], assigned["NotifyAccess"]) == ("notify", "all")
+    assert assigned["Type"] == "notify"
     assert int(assigned["WatchdogSec"]) >= 30
     assert assigned["ExecReload"] == "/bin/kill -HUP $MAINPID"
 

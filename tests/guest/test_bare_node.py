@@ -1,20 +1,17 @@
-"""Repair a checkpoint on a node that has neither pip nor memqos installed."""
+"""Repair a checkpoint on a node that has neither Python nor memqos."""
 
 import json
-import os
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from hack.release.archive import build
 from tests.guest.scripts.kubelet import CONFIG
 from tests.support.guest import Guest, GuestResult
-from tests.support.guest_image import guest_image
 from tests.support.nodes import write_files
 from tests.support.program import memqos
-from tests.support.release_files import build_binary
 from tests.support.snippets import copy_kubelet_files, run_shell, snippet, verdicts
-from tests.support.zipapp import build_here
 
 
 ROOT = Path(__file__).parents[2]
@@ -22,17 +19,14 @@ SCRIPT = Path(__file__).parent / "scripts" / "bare_node.py"
 
 
 @pytest.fixture(scope="module")
-def result(guest: Guest, tmp_path_factory: pytest.TempPathFactory) -> GuestResult:
+def result(guest: Guest) -> GuestResult:
     """Run the scenario once."""
-    files = {"memqos": build_binary()} if os.geteuid() == 0 else {}
-    files |= {
-        "dist/memqos.pyz": build_here(
-            tmp_path_factory.mktemp("zipapp"), guest_image().python
-        ).read_bytes(),
+    files = {
+        "dist/memqos-x86_64.tar.gz": build("x86_64"),
         "examples/collect.sh": (ROOT / "examples" / "collect.sh").read_bytes(),
         "collect": snippet("docs/any-node.md", "collect.sh").encode(),
         "copy": snippet("docs/any-node.md", "scp").encode(),
-        "install": snippet("docs/installation.md", "sudo install").encode(),
+        "install": snippet("docs/installation.md", "sudo tar").encode(),
     }
     process = guest.run(SCRIPT, files=files, timeout=1200)
     assert process.status == 0, process.stderr
@@ -46,19 +40,18 @@ def scenario_results(result: GuestResult) -> dict[str, Any]:
     return results
 
 
-def test_node_has_neither_memqos_nor_pip(scenario_results: dict[str, Any]) -> None:
-    assert "No module named 'memqos'" in scenario_results["memqos"]["err"]
-    assert "No module named 'pip'" in scenario_results["pip"]["err"]
+def test_node_has_neither_memqos_nor_python(scenario_results: dict[str, Any]) -> None:
+    assert [scenario_results[name]["code"] for name in ("memqos", "python3")] == [127, 127]
 
 
-def test_copied_zipapp_prints_a_repair_command_that_uses_it(
+def test_copied_archive_prints_a_repair_command_that_uses_it(
     scenario_results: dict[str, Any],
 ) -> None:
     assert scenario_results["copied"]["code"] == 1, scenario_results["copied"]["err"]
-    assert "memqos.pyz rebaseline-checkpoint --write" in scenario_results["copied"]["out"]
+    assert "/memqos/bin/memqos rebaseline-checkpoint --write" in scenario_results["copied"]["out"]
 
 
-def test_zipapp_repairs_rejected_checkpoint(scenario_results: dict[str, Any]) -> None:
+def test_archive_repairs_rejected_checkpoint(scenario_results: dict[str, Any]) -> None:
     assert scenario_results["before"]["code"] == 1, scenario_results["before"]["err"]
     before = json.loads(scenario_results["before"]["out"])
     assert (before["verdict"], before["reason"]) == ("rejected", "total-differs")
@@ -98,9 +91,3 @@ def test_collected_archive_is_repaired_as_documented(result: GuestResult, tmp_pa
     assert "total-differs" in run_shell(validate, tmp_path, exit_code=1)
     run_shell(snippet("docs/any-node.md", "--write --kubelet-version"), tmp_path)
     assert verdicts(run_shell(validate, tmp_path)) == ["OK"]
-
-
-def test_binary_matches_zipapp_without_python(scenario_results: dict[str, Any]) -> None:
-    if "binary" not in scenario_results:
-        pytest.skip("it is built by root, with the packages of Debian 11")
-    assert scenario_results["binary"] == scenario_results["after"]

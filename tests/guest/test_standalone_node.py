@@ -17,7 +17,6 @@ from memqos.memory_manager.checkpoint.encoder import encode_v1
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, load
 from tests.support.control_plane import run_control_plane
 from tests.support.guest import Guest
-from tests.support.guest_image import guest_image
 from tests.support.snippets import snippet
 from tests.support.standalone_node import (
     CHECKPOINT,
@@ -30,19 +29,17 @@ from tests.support.standalone_node import (
     pod_object,
     wait,
 )
-from tests.support.zipapp import build_here
 
 
 MIB = 1 << 20
-ZIPAPP = "/job/in/memqos.pyz"
 UNIT = "memqos-rebaseline.service"
 # Emulation needs a longer timeout. The reload stands in for the next boot.
 INSTALL_UNIT = f"""
 set -e
 cd /run
-{snippet("docs/systemd.md", "--print-unit").replace("sudo memqos", ZIPAPP)}
+{snippet("docs/systemd.md", "--print-unit").replace("sudo ", "")}
 {snippet("docs/systemd.md", "644 memqos-rebaseline.service").replace("sudo ", "")}
-grep '^ExecStart=.*{ZIPAPP}' /etc/systemd/system/{UNIT}
+grep '^ExecStart=/usr/local/bin/memqos ' /etc/systemd/system/{UNIT}
 sed -i 's/^TimeoutStartSec=.*/TimeoutStartSec=600/' /etc/systemd/system/{UNIT}
 systemctl daemon-reload
 """
@@ -61,10 +58,9 @@ def allocate(name: str, mebibytes: int) -> str:
 
 
 @pytest.fixture(scope="module")
-def booted(guest: Guest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[StandaloneNode]:
-    """Boot the node, with the zipapp and a file that is larger than memory.high."""
-    zipapp = build_here(tmp_path_factory.mktemp("zipapp"), guest_image().python)
-    with boot_standalone(guest, {zipapp.name: zipapp.read_bytes()}) as node:
+def booted(guest: Guest) -> Iterator[StandaloneNode]:
+    """Boot the node, with a file that is larger than memory.high."""
+    with boot_standalone(guest, {}) as node:
         node.shell("memtool mkfile /scratch/data 96")
         yield node
 

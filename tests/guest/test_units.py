@@ -1,8 +1,7 @@
-"""Test the shipped units under a real systemd, with the wheel and with the binary."""
+"""Test the shipped units under a real systemd."""
 
 import json
 import re
-import subprocess
 import sys
 from pathlib import Path
 from typing import Any
@@ -10,7 +9,6 @@ from typing import Any
 import pytest
 
 from tests.support.guest import Guest
-from tests.support.release_files import INSTALLED_PROGRAM, install_binary, install_wheel
 from tests.support.snippets import snippet
 from tests.support.watchers import run_watchers
 
@@ -27,24 +25,9 @@ POD = (
 )
 
 
-@pytest.fixture(scope="module", params=["wheel", "binary"])
-def installation(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> bytes:
-    """Return a tar archive of what the installation of a release file adds to a node."""
-    root = tmp_path_factory.mktemp(request.param) / "root"
-    if request.param == "wheel":
-        install_wheel(root)
-        paths = [INSTALLED_PROGRAM, "opt/memqos"]
-    else:
-        install_binary(root)
-        paths = [INSTALLED_PROGRAM]
-    return subprocess.check_output(["tar", "-c", *paths], cwd=root)
-
-
 @pytest.fixture(scope="module")
-def results(guest: Guest, installation: bytes) -> dict[str, Any]:
-    """Boot systemd once for each installation."""
+def results(guest: Guest) -> dict[str, Any]:
+    """Boot systemd once."""
     # Emulation needs longer timeouts.
     texts = {
         f"examples/systemd/{path.relative_to(UNITS)}": path.read_text().replace(
@@ -60,7 +43,6 @@ def results(guest: Guest, installation: bytes) -> dict[str, Any]:
     texts["k3s.sh"] = snippet("docs/systemd.md", "add-wants").replace("sudo ", "")
     texts["root-dir.conf"] = snippet("docs/systemd.md", "[Unit]").replace("/data/", "/scratch/")
     files = {name: text.encode() for name, text in texts.items()}
-    files["memqos.tar"] = installation
     result = run_watchers(guest, "units.py", files=files, systemd=True, timeout=1200)
     sys.stdout.write(f"\nguest: {result['transcript']}")
     return result

@@ -5,7 +5,6 @@ guest runs at a time, unless test runs set GUEST_SLOT to different names.
 """
 
 import ctypes
-import importlib.util
 import io
 import os
 import shutil
@@ -17,11 +16,12 @@ import warnings
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from attrs import field, frozen
 
-from hack.release.packages import install_cel
-from tests.support.guest_image import CACHE, Image, compile_python, guest_image, locked, make_disk
+from hack.release import archive
+from tests.support.guest_image import CACHE, Image, disk_mib, guest_image, locked, make_disk
 
 
 _ROOT = Path(__file__).parents[2]
@@ -41,18 +41,6 @@ _ACCELERATOR = "tcg,thread=single"
 # and it is slow at speculation barriers and wide vector instructions.
 _FAST_KERNEL = "norandmaps mitigations=off"
 _CPU = "Nehalem,+rdrand"
-
-#: The packages to copy into the guest.
-_PACKAGES = (
-    "memqos",
-    "memqos_cli",
-    "click",
-    "attr",
-    "attrs",
-    "yaml",
-    "_yaml",
-    "prometheus_client",
-)
 
 #: The machines that this process has started, and that have not exited.
 _running: set[subprocess.Popen[bytes]] = set()
@@ -85,10 +73,15 @@ class GuestResult:
 
 @frozen
 class Guest:
-    """A machine to run scripts in."""
+    """A machine to run scripts in.
+
+    Attributes:
+        image: What it boots.
+        opt_disk: The file system for /opt. It has memqos' archive, with the guest's only Python.
+    """
 
     image: Image
-    site: Mapping[str, bytes] = field(repr=False)
+    opt_disk: bytes = field(repr=False)
 
     def run(
         self,
@@ -178,14 +171,16 @@ class Guest:
     def _disks(
         self, work: Path, job: Mapping[str, bytes], scratch_mib: int, scratch_mib_per_second: int
     ) -> list[str]:
-        (work / "in").write_bytes(_tar({**self.site, **job}))
+        (work / "in").write_bytes(_tar(job))
         os.truncate(work / "in", -((work / "in").stat().st_size // -512) * 512)
         (work / "out").touch()
         os.truncate(work / "out", _RESULT_BYTES)
+        (work / "opt").write_bytes(self.opt_disk)
         disks = [
             f"file={self.image.root},readonly=on",
             f"file={work / 'in'},readonly=on",
             f"file={work / 'out'},cache=unsafe",
+            f"file={work / 'opt'},readonly=on",
         ]
         if scratch_mib:
             make_disk(self.image, work / "scratch", scratch_mib)
@@ -199,7 +194,7 @@ class Guest:
 def prepare_guest() -> Guest:
     """Build or reuse the guest image, or skip the test if that is not possible."""
     image = guest_image()
-    return Guest(image, _site(image))
+    return Guest(image, _make_opt_disk(image))
 
 
 def kill_guest() -> None:
@@ -305,25 +300,13 @@ def _indented(*logs: str) -> str:
     return "".join(f"\n  {line}" for text in logs for line in text.splitlines()[-_TAIL_LINES:])
 
 
-def _site(image: Image) -> dict[str, bytes]:
-    """Pack the packages that this interpreter imports, compiled for the guest's Python."""
-    work = CACHE / f"site-{os.getpid()}"
-    try:
-        for name in _PACKAGES:
-            spec = importlib.util.find_spec(name)
-            if spec is None or spec.origin is None:
-                raise GuestError(f"package {name} is not installed")
-            source = Path(spec.origin).parent
-            shutil.copytree(source, work / name, ignore=shutil.ignore_patterns("__pycache__"))
-        install_cel(work, "3.11")  # native code: it must match the guest's Python
-        compile_python(image, work, prefix=work)
-        return {
-            f"site/{path.relative_to(work)}": path.read_bytes()
-            for path in sorted(work.rglob("*"))
-            if path.is_file()
-        }
-    finally:
-        shutil.rmtree(work, ignore_errors=True)
+def _make_opt_disk(image: Image) -> bytes:
+    """Build the archive from the working tree, and unpack it into a file system."""
+    with TemporaryDirectory() as work:
+        content, disk = Path(work, "opt"), Path(work, "disk")
+        archive.unpack(archive.build("x86_64"), content)
+        make_disk(image, disk, disk_mib(content), content)
+        return disk.read_bytes()
 
 
 def _tar(files: Mapping[str, bytes]) -> bytes:

@@ -6,7 +6,6 @@ Everything comes from Debian packages, which are unpacked into a cache instead o
 import fcntl
 import hashlib
 import lzma
-import os
 import platform
 import re
 import shutil
@@ -18,6 +17,7 @@ from pathlib import Path
 import pytest
 from attrs import frozen
 
+from hack.release.archive import PREFIX, PYTHON
 from tests.support.debian import debian_root
 
 
@@ -30,13 +30,17 @@ _HOST = ("qemu-system-x86", "e2fsprogs")
 _KERNEL = "linux-image-6.12-cloud-amd64"  # from bookworm-security; the default kernel is 6.1
 # The base system and the container runtime.
 _GUEST = (
-    *("python3", "bash", "coreutils", "busybox-static", "libstdc++6", "systemd"),
+    *("bash", "coreutils", "tar", "busybox-static", "systemd"),
     *("containerd", "runc", "containernetworking-plugins"),
 )
 _MODULES = ("virtio_pci", "virtio_blk", "ext4", "virtio_net", "overlay", "veth")
 _SOFT_DEPENDENCIES = {"ext4": ("crc32c_generic", "crc32c"), "libcrc32c": ("crc32c_generic",)}
 _UNUSED = ("usr/share/doc", "usr/share/locale", "usr/share/man", "usr/share/info")
-_UNUSED_PYTHON = r"/(test|idlelib|lib2to3|tkinter|turtledemo|ensurepip|pydoc_data|distutils)/"
+#: The links to the archive, which each boot mounts at /opt.
+_LINKS = {
+    "usr/bin/python3": f"{PREFIX}/bin/{PYTHON}",
+    "usr/local/bin/memqos": f"{PREFIX}/bin/memqos",
+}
 
 _STEP_SECONDS = 120
 
@@ -48,7 +52,6 @@ class Image:
     Attributes:
         qemu: the beginning of a command that runs QEMU.
         mke2fs: a command that makes file systems.
-        python: a command that runs the guest's Python on this machine.
         kernel: the kernel image.
         initrd: its initial RAM file system.
         root: the read-only root disk.
@@ -56,7 +59,6 @@ class Image:
 
     qemu: tuple[str, ...]
     mke2fs: tuple[str, ...]
-    python: tuple[str, ...]
     kernel: Path
     initrd: Path
     root: Path
@@ -86,7 +88,7 @@ def locked(path: Path) -> Iterator[None]:
 
 def _image_name() -> str:
     """Derive the image name from a hash of this module and tests/guest/machine."""
-    digest = hashlib.sha256()
+    digest = hashlib.sha256(repr(_LINKS).encode())
     for path in (Path(__file__), *sorted(_MACHINE.iterdir())):
         if path.is_file():
             digest.update(path.read_bytes())
@@ -95,7 +97,6 @@ def _image_name() -> str:
 
 def _image(directory: Path, host: Path) -> Image:
     (kernel,) = directory.glob("vmlinuz-*")
-    (python,) = (directory / "root/usr/bin").glob("python3.[0-9]*")
     return Image(
         (
             *("env", f"QEMU_MODULE_DIR={host / 'usr/lib/x86_64-linux-gnu/qemu'}"),
@@ -104,7 +105,6 @@ def _image(directory: Path, host: Path) -> Image:
             *("-L", str(host / "usr/share/seabios")),
         ),
         _unpacked(host, "mke2fs"),
-        _unpacked(directory / "root", python.name),
         kernel,
         directory / "initrd",
         directory / "root.img",
@@ -135,26 +135,14 @@ def _build(target: Path, host: Path) -> None:
     (directory / "initrd").write_bytes(_initrd(modules, root / "usr/bin/busybox"))
     _prepare_root(root)
     image = _image(directory, host)
-    compile_python(image, root / "usr/lib", prefix=root, skip=_UNUSED_PYTHON)
-    size = sum(path.lstat().st_size for path in root.rglob("*"))
-    make_disk(image, image.root, (size >> 20) * 5 // 4 + 32, content=root)
+    make_disk(image, image.root, disk_mib(root), content=root)
     directory.rename(target)
 
 
-def compile_python(image: Image, directory: Path, *, prefix: Path, skip: str = "^$") -> None:
-    """Precompile modules with the guest's Python, because compiling is slow under emulation."""
-    command = [*image.python, "-E", "-s", "-m", "compileall", "-q", "-x", skip]
-    command += [
-        "--invalidation-mode",
-        "unchecked-hash",
-        "-s",
-        str(prefix),
-        "-p",
-        "/",
-        str(directory),
-    ]
-    home = next((image.root.parent / "root/usr").glob("lib/python3.[0-9]*")).parents[1]
-    _run(command, environment={"PYTHONHOME": str(home)})
+def disk_mib(content: Path) -> int:
+    """Return the size of a disk that has room for a directory."""
+    size = sum(path.lstat().st_size for path in content.rglob("*"))
+    return (size >> 20) * 5 // 4 + 32
 
 
 def make_disk(image: Image, path: Path, mebibytes: int, content: Path | None = None) -> None:
@@ -183,16 +171,14 @@ def _prepare_root(root: Path) -> None:
         "var/lib/kubelet",
     ):
         (root / name).mkdir(parents=True, exist_ok=True)
-    site = root / "usr/lib/python3/dist-packages"
-    shutil.rmtree(site, ignore_errors=True)
-    site.parent.mkdir(exist_ok=True)
-    site.symlink_to("/job/site")  # unpacked for each run
     for path in _MACHINE.iterdir():
         if path.is_file() and path.name != "init":
             program = root / "usr/local/bin" / path.stem
             program.parent.mkdir(parents=True, exist_ok=True)
             shutil.copyfile(path, program)
             program.chmod(0o755)
+    for name, target in _LINKS.items():
+        (root / name).symlink_to(target)
     listed = _run([str(root / "usr/bin/busybox"), "--list"])
     for applet in listed.split():
         if not any((root / "usr" / name / applet).exists() for name in ("bin", "sbin")):
@@ -246,7 +232,7 @@ def _drivers(modules: Path) -> dict[str, bytes]:
     return drivers
 
 
-def _run(command: list[str], environment: dict[str, str] | None = None) -> str:
+def _run(command: list[str]) -> str:
     result = subprocess.run(
         command,
         check=False,
@@ -254,7 +240,6 @@ def _run(command: list[str], environment: dict[str, str] | None = None) -> str:
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,
-        env={**os.environ, **(environment or {})},
     )
     if result.returncode:
         raise RuntimeError(

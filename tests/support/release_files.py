@@ -1,58 +1,78 @@
-"""Build and install the release files for a test. This needs root on Debian."""
+"""Install the archive on the least that a node may have, and run commands there. Needs root."""
 
-import os
 import shutil
 import subprocess
-import sys
-from functools import cache
+from collections.abc import Mapping
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
-from tests.support.debian import ROOT, debian_packages, debian_root
+from hack.release import archive, conda
+from tests.support.debian import debian_root
 from tests.support.snippets import snippet
+from tests.support.tools import conda_program
 
 
-#: Where the installation guide puts the program, and where the units expect it.
-INSTALLED_PROGRAM = "usr/local/bin/memqos"
-_STEP_SECONDS = 900
+#: Runs the commands $3 with the /opt and /usr/local/bin of the node $1, whose processor is $2.
+_INSTALL = """
+mount --bind "$1/opt" /opt
+mount --bind "$1/usr/local/bin" /usr/local/bin
+machine=$2
+sudo() { "$@"; }
+uname() { echo "$machine"; }
+eval "$3"
+"""
+#: Runs the remaining arguments on the node $1, in the directory /work.
+_ENTER = """
+root=$1
+shift
+mount -t tmpfs -o ro,noexec none "$root/tmp"
+mount -t proc proc "$root/proc"
+exec unshare --root="$root" --wd=/work /bin/env -i "$@"
+"""
 
 
-@cache
-def build_binary() -> bytes:
-    """Return the content of the standalone binary."""
-    with TemporaryDirectory() as directory, debian_packages():
-        binary = Path(directory, "memqos")
-        environment = {**os.environ, "PYTHON": sys.executable}
-        subprocess.run([ROOT / "hack/release/binary.sh", binary], check=True, env=environment)
-        return binary.read_bytes()
+def make_bare_node(root: Path, machine: str) -> None:
+    """Create a root file system that has only the oldest supported glibc and BusyBox."""
+    for name in ("bin", "dev", "lib64", "opt", "proc", "tmp", "usr/local/bin", "var/tmp", "work"):
+        (root / name).mkdir(parents=True)
+    (root / "dev/null").touch()
+    (root / "lib").symlink_to("lib64")
+    package = f"sysroot_{conda.PLATFORMS[machine]}={conda.OLDEST_GLIBC}"
+    sysroot = conda_program("unused", package).parents[1] / f"{machine}-conda-linux-gnu/sysroot"
+    for library in sysroot.glob("lib64/*.so.[0-9]"):
+        shutil.copy(library, root / "lib64")
+    shutil.copy(debian_root("bookworm", "busybox-static") / "bin/busybox", root / "bin")
+    for applet in ("env", "readlink", "sh"):
+        (root / "bin" / applet).symlink_to("busybox")
 
 
-def make_debian_node(root: Path) -> None:
-    """Create the root file system of a Debian 12 node that has Python."""
-    packages = ("python3-venv", "libstdc++6", "dash", "coreutils")
-    shutil.copytree(debian_root("bookworm", *packages), root, symlinks=True)
-    (root / INSTALLED_PROGRAM).parent.mkdir(parents=True, exist_ok=True)
+def install_archive(root: Path, machine: str) -> None:
+    """Install the archive with the commands of the guide."""
+    (root / f"memqos-{machine}.tar.gz").write_bytes(archive.build(machine))
+    commands = snippet("docs/installation.md", "sudo tar")
+    command = ["unshare", "--mount", "sh", "-ec", _INSTALL, "sh", root, machine, commands]
+    subprocess.run(command, check=True, cwd=root, umask=0, timeout=120)
 
 
-def install_binary(root: Path) -> None:
-    """Create a Debian 12 node, and install the binary there."""
-    make_debian_node(root)
-    (root / INSTALLED_PROGRAM).write_bytes(build_binary())
-    (root / INSTALLED_PROGRAM).chmod(0o755)
+def emulate_arm64(root: Path) -> None:
+    """Make the installed archive's Python run under QEMU."""
+    qemu = debian_root("bookworm", "qemu-user-static") / "usr/bin/qemu-aarch64-static"
+    shutil.copy(qemu, root / "bin")
+    python = root / "opt/memqos/bin" / archive.PYTHON
+    python.rename(f"{python}.arm64")
+    python.write_text(f'#!/bin/sh\nexec /bin/{qemu.name} "$0.arm64" "$@"\n')
+    python.chmod(0o755)
 
 
-def install_wheel(root: Path) -> None:
-    """Create a Debian 12 node, and install the wheel there as the installation guide says."""
-    make_debian_node(root)
-    _run(sys.executable, "-m", "hatchling", "build", "--target=wheel", "--directory", root)
-    (wheel,) = root.glob("*.whl")
-    # The node has no network settings, so a directory stands in for the package index.
-    options = ("--quiet", "--python-version=3.11", "--only-binary=:all:")
-    _run(sys.executable, "-m", "pip", "download", *options, "--dest", root / "index", wheel)
-    environment = ("PATH=/usr/bin", "PIP_NO_INDEX=1", "PIP_FIND_LINKS=/index")
-    commands = snippet("docs/installation.md", "/opt/memqos").replace("sudo ", "")
-    _run("chroot", root, "env", "-i", *environment, "sh", "-ec", commands)
-
-
-def _run(*command: str | Path) -> None:
-    subprocess.run(command, check=True, cwd=ROOT, timeout=_STEP_SECONDS)
+def run_on_node(
+    root: Path, command: str, variables: Mapping[str, str] | None = None
+) -> subprocess.CompletedProcess[str]:
+    """Run a command in the node's /work. Its /tmp is read-only and noexec."""
+    variables = {"PATH": "/usr/local/bin:/usr/bin:/bin", **(variables or {})}
+    words = [*(f"{name}={value}" for name, value in variables.items()), *command.split()]
+    return subprocess.run(
+        ["unshare", "--mount", "sh", "-ec", _ENTER, "sh", root, *words],
+        capture_output=True,
+        check=False,
+        text=True,
+        timeout=300,
+    )

@@ -38,9 +38,15 @@ runs:
     # pip runs rustc, and a rust-toolchain.toml in the working directory can choose that program.
     working-directory: ${{ runner.temp }}
     run: |
+      source="$GITHUB_ACTION_PATH/../../.."
+      installer="$RUNNER_TEMP/memqos-installer"
       venv="$RUNNER_TEMP/memqos"
-      python3 -I -m venv --clear "$venv"
-      "$venv/bin/python" -I -m pip install --quiet "$GITHUB_ACTION_PATH/../../.."
+      # The runner's python3 can be too old for memqos. uv downloads Python 3.15 if it is missing.
+      python3 -I -m venv --clear "$installer"
+      "$installer/bin/python" -I -m pip install --quiet --constraint "$source/hack/constraints.txt" uv
+      "$installer/bin/uv" venv --quiet --clear --no-project --python 3.15 "$venv"
+      "$venv/bin/python" -I -m ensurepip > /dev/null
+      "$venv/bin/python" -I -m pip install --quiet "$source"
       # Later steps get memqos, but keep their own python and pip.
       mkdir "$venv/path"
       ln -s ../bin/memqos "$venv/path"

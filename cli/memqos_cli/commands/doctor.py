@@ -17,7 +17,6 @@ from memqos.reporting.rules.postmortem import CAUSES
 from memqos.reporting.suppressions import ANNOTATIONS, Suppressions
 from memqos.triage.doctor.areas import AreaName
 from memqos.triage.doctor.diagnosis import NodeDiagnosis, summarize_deleted_pods
-from memqos_cli.installation import standalone_program
 from memqos_cli.options.common import (
     file_option,
     filenames_option,
@@ -97,7 +96,6 @@ def command(
         kubelet_config=kubelet_config,
         kubelet_version=kubelet_version,
         hidden_pods=source.hidden_uids,
-        program=standalone_program(),
         suppressions=_load_ignore_rules(),
     )
     if not diagnosis.report.is_conclusive:  # An area keeps its error to itself.

@@ -18,12 +18,7 @@ from memqos.errors import HostIOError
 from memqos.memory_manager.remediation.rebaseline import RebaselineResult
 from memqos.memory_manager.reports.rebaseline import CheckpointRebaseline, WriteResult
 from memqos.memory_manager.reports.scenarios import after_update
-from memqos_cli.installation import (
-    absolute_program,
-    code_paths,
-    installation_command,
-    standalone_program,
-)
+from memqos_cli.installation import absolute_program, code_paths
 from memqos_cli.options.common import passed_parameters, textfile_option, verbosity_options
 from memqos_cli.options.kubelet import CheckpointOptions, checkpoint_options
 from memqos_cli.options.report import ReportCommand, answer_options
@@ -117,7 +112,6 @@ def command(
         backup_dir=backup_dir,
         saves_backup=not no_backup,
         force=force,
-        program=standalone_program(),
         on_outcome=None if textfile is None else partial(_publish, textfile, inputs),
     )
     _finish(result, inputs, output)
@@ -130,7 +124,7 @@ def _print_unit(host: Host, checkpoint: str | None, drift_tolerance: str | None)
     if checkpoint is not None and Path(checkpoint).name != "memory_manager_state":
         raise click.UsageError("--print-unit needs the path of kubelet's memory_manager_state")
     arguments = ["--drift-tolerance", drift_tolerance] if drift_tolerance else []
-    installation = MemqosInstallation(absolute_program(), code_paths(), installation_command())
+    installation = MemqosInstallation(absolute_program(), code_paths())
     write(prepare_unit(host, installation, checkpoint=checkpoint, options=arguments))
 
 

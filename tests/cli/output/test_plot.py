@@ -231,6 +231,7 @@ def test_usage_without_a_limit_is_a_share_of_allocatable_memory(
     ("files", "has_pip", "command"),
     [
         (["pipx_metadata.json"], True, "pipx inject memqos matplotlib"),
+        (["memqos.cdx.json"], False, "pipx install '.[plot]'"),
         ([], True, "'/my env/python' -m pip install matplotlib"),
         ([], False, "uv pip install --python '/my env/python' matplotlib"),
     ],

@@ -13,7 +13,8 @@ if [ "$1" != job ]; then
   options=$(sed -n 's/.*guest\.cgroup=\([^ ]*\).*/\1/p' /proc/cmdline)
   # A second mount would change the options of the first, so they are chosen once.
   mount -t cgroup2 ${options:+-o "$options"} cgroup2 /sys/fs/cgroup
-  [ -b /dev/vdd ] && mount -t ext4 -o noatime /dev/vdd /scratch
+  mount -t ext4 -o ro /dev/vdd /opt
+  [ -b /dev/vde ] && mount -t ext4 -o noatime /dev/vde /scratch
   mkdir /job/out
   tar -xf /dev/vdb -C /job
   if grep -q guest.systemd /proc/cmdline; then

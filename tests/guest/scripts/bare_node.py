@@ -1,13 +1,13 @@
-"""Guest script: repair a rejected checkpoint on a node without pip or memqos.
+"""Guest script: repair a rejected checkpoint on a node without Python or memqos.
 
-Only the files in /job/in are available: the zipapp, collect.sh, the commands of the guides and, if
-built, the binary.
+Only the files in /job/in are available: the archive, collect.sh and the commands of the guides.
 """
 
 import json
 import os
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +18,7 @@ INPUT_DIR = Path("/job/in")
 # The guest is both ends of the connection, and its shell is already root.
 LOCAL_SSH = """
 scp() { cp "$1" .; }
-ssh() { shift; "$@"; }
+ssh() { shift; eval "$*"; }
 sudo() { "$@"; }
 """
 
@@ -36,10 +36,18 @@ def run_guide(name: str, **options: Any) -> dict[str, Any]:
     )
 
 
-def hide(path: str, *, is_directory: bool = False) -> None:
-    """Hide a file or directory behind a mount."""
-    command = ["-t", "tmpfs", "none"] if is_directory else ["--bind", "/dev/null"]
-    subprocess.run(["mount", *command, path], check=True)
+def hide(directory: str) -> None:
+    """Hide a directory behind an empty one."""
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "none", directory], check=True)
+
+
+def leave_opt() -> None:
+    """Start this script again from another mount of its Python, so that it can hide /opt."""
+    if sys.prefix.startswith("/opt/"):
+        Path("/run/own").mkdir()
+        subprocess.run(["mount", "--bind", sys.prefix, "/run/own"], check=True)
+        python = f"/run/own/bin/{Path(sys.executable).resolve().name}"
+        os.execv(python, [python, *sys.argv])  # noqa: S606 - the guest's own Python
 
 
 def collect() -> dict[str, Any]:
@@ -55,21 +63,19 @@ def collect() -> dict[str, Any]:
 
 def main() -> None:
     """Write the results as JSON to the file `answer`."""
+    leave_opt()
     (KUBELET / "config.yaml").write_text(CONFIG)
     CHECKPOINT.write_text(checkpoint(DATABASE, gained_bytes=40 * MIB))
-    hide("/job/site", is_directory=True)
-    hide("/usr/local/bin", is_directory=True)
-    answer = {name: run("python3", "-c", f"import {name}") for name in ("memqos", "pip")}
+    hide("/opt")
+    hide("/usr/local/bin")
+    answer = {name: run("/bin/bash", "-c", name) for name in ("memqos", "python3")}
     answer["collected"] = collect()
     answer["copied"] = run_guide("copy")
-    zipapp = ("python3", INPUT_DIR / "memqos.pyz")
-    answer["before"] = run(*zipapp, "validate-checkpoint", "-o", "json")
-    answer["written"] = run(*zipapp, "rebaseline-checkpoint", "--write")
+    copy = INPUT_DIR / "memqos/bin/memqos"
+    answer["before"] = run(copy, "validate-checkpoint", "-o", "json")
+    answer["written"] = run(copy, "rebaseline-checkpoint", "--write")
     run_guide("install")
     answer["after"] = run("memqos", "validate-checkpoint", "-o", "json")
-    if (INPUT_DIR / "memqos").exists():
-        hide(os.path.realpath("/usr/bin/python3"))
-        answer["binary"] = run(INPUT_DIR / "memqos", "validate-checkpoint", "-o", "json")
     Path("answer").write_text(json.dumps(answer))
 
 

@@ -102,13 +102,13 @@ save shared-mapping
 # The cache cannot swap, so it has more resident memory than the leak.
 create "$container"
 busybox umount /scratch
-busybox mkswap /dev/vdd > /dev/null
-busybox swapon /dev/vdd
+busybox mkswap /dev/vde > /dev/null
+busybox swapon /dev/vde
 start_service cache 1 "private = mmap.mmap(-1, 300 << 20, mmap.MAP_PRIVATE | mmap.MAP_POPULATE)"
 run "$container" 998 /tmp/worker "${allocate[@]}"
 stop_service
 save swapped-leak
-busybox swapoff /dev/vdd
+busybox swapoff /dev/vde
 
 # The kernel limits full reports to ten in five seconds.
 sleep 5

@@ -34,7 +34,7 @@ VERSION = VERSION_RESULT.stdout.split()[-1]
 # memqos supports Memory QoS for kubelet 1.34 and later.
 HAS_QOS = int(VERSION.split(".")[1]) >= 34
 SOCKET = "/run/containerd/containerd.sock"
-SCRATCH_DISK = "/dev/vdd"
+SCRATCH_DISK = "/dev/vde"
 IMAGE = "memqos.example/busybox:1"
 # Startup can take minutes under emulation on a busy host.
 TIMEOUT_SECONDS = 900

@@ -121,13 +121,6 @@ def metrics() -> str:
     return text
 
 
-def watcher_pid() -> str:
-    """Return the process that watches. With the binary, it is the main process's child."""
-    main_pid = state(WATCH)["MainPID"]
-    children = set((MOUNT / WATCH / "cgroup.procs").read_text().split()) - {main_pid}
-    return children.pop() if children else main_pid
-
-
 def process(pid: str) -> dict[str, Any]:
     """Return the memory protection and capabilities of a process."""
     status = f"/proc/{pid}/status"
@@ -161,7 +154,7 @@ def watch() -> dict[str, Any]:
     install()
     answer: dict[str, Any] = {"start": systemctl("start", WATCH), "started": state(WATCH)}
     begin = time.monotonic()
-    answer["process"] = process(watcher_pid())
+    answer["process"] = process(state(WATCH)["MainPID"])
     answer["memory_min"] = int((MOUNT / WATCH / "memory.min").read_text())
     answer["metrics"] = metrics()
     run(f"{POD}/main.scope", "memtool", "anon", str(POD_MIB))
@@ -180,7 +173,7 @@ def watch() -> dict[str, Any]:
     answer["killed"] = wait_for(lambda: actions()[-1]["outcome"] != "dry-run")
     answer["kill"] = actions()
     answer["after_kill"] = populated(POD)[POD]
-    pid = watcher_pid()
+    pid = state(WATCH)["MainPID"]
     answer["kill_process"] = process(pid)
     answer["private"] = kill_private_pod()
     os.kill(int(pid), signal.SIGSTOP)
@@ -233,16 +226,9 @@ def watch_home() -> None:
         )
 
 
-def remount_tmp(option: str) -> None:
-    """Change a mount option of /tmp, into which the binary unpacks itself."""
-    subprocess.run(["mount", "-o", f"remount,{option}", "/tmp"], check=True)  # noqa: S108 - the guest's
-
-
 def run_units(config: Path) -> dict[str, Any]:
     """Start kubelet with the rebaseline unit, and then run the validation unit."""
-    remount_tmp("noexec")  # Only the rebaseline unit gives the binary another directory.
     answer = {**start_kubelet(config=config), "state": state(REBASELINE)}
-    remount_tmp("exec")
     TEXTFILE.unlink(missing_ok=True)
     return {
         **answer,
@@ -277,15 +263,6 @@ def rebaseline() -> dict[str, Any]:
     return answer
 
 
-def install_memqos() -> None:
-    """Replace the guest's own memqos, which is on a read-only disk, with a release file."""
-    shutil.copytree("/usr/local/bin", "/job/bin", ignore=shutil.ignore_patterns("memqos"))
-    subprocess.run(["mount", "--bind", "/job/bin", "/usr/local/bin"], check=True)
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "none", "/opt"], check=True)
-    subprocess.run(["tar", "-xf", INPUTS / "memqos.tar", "-C", "/"], check=True)
-    (INPUTS / "memqos.tar").unlink()  # It takes up memory.
-
-
 def install_as_documented() -> dict[str, Any]:
     """Run the commands of docs/systemd.md, which also record this boot."""
     subprocess.run(["mount", "-t", "tmpfs", "none", UNITS], check=True)
@@ -302,7 +279,8 @@ def install_as_documented() -> dict[str, Any]:
 
 
 def main() -> None:
-    install_memqos()
+    # The private /tmp of a unit is then noexec too.
+    subprocess.run(["mount", "-o", "remount,noexec", "/tmp"], check=True)  # noqa: S108 - the guest's
     answer = {
         "installation": install_as_documented(),
         "rebaseline": rebaseline(),

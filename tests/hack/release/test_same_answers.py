@@ -4,30 +4,24 @@ import re
 import shutil
 import subprocess
 import tarfile
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 import yaml
 
-from hack.release import image, zipapp
+from hack.release import image
+from memqos_cli.main import cli
 from tests.support.debian import debian_packages
 from tests.support.program import PROGRAM
-from tests.support.release_files import (
-    INSTALLED_PROGRAM,
-    install_binary,
-    install_wheel,
-    make_debian_node,
-)
+from tests.support.release_files import emulate_arm64, install_archive, make_bare_node, run_on_node
 from tests.support.screens import ROOT
 
 
-pytestmark = [pytest.mark.full, pytest.mark.root, pytest.mark.tools]
+pytestmark = [pytest.mark.root, pytest.mark.tools]
 
 README = (ROOT / "README.md").read_text(encoding="utf-8").replace("\\\n", "")
 README_COMMANDS = re.findall(r"^\$ (memqos .*)", README, re.MULTILINE)
-REPLAY = "memqos replay-oom examples/recordings/storm.jsonl.gz"
-REPAIR_WITH_TAB = "memqos rebaseline-checkpoint --root node-with-tab --write"
-PLAN_WITH_TAB = "memqos plan-cgroups pods-with-tab.yaml"
 #: The exit code of each command.
 COMMANDS = {
     **dict(zip(README_COMMANDS, (1, 1, 0), strict=True)),
@@ -36,23 +30,50 @@ COMMANDS = {
     "memqos plan-cgroups examples/ci/pods.yaml --kubelet-config examples/ci/kubelet-next.yaml "
     "--capacity 64Gi": 0,
     "memqos doctor examples/worker-1/after.tar.gz": 1,
-    REPLAY: 0,
-    REPAIR_WITH_TAB: 0,
-    PLAN_WITH_TAB: 0,
+    "memqos replay-oom examples/recordings/storm.jsonl.gz": 0,
+    "memqos rebaseline-checkpoint --root node-with-tab --write": 0,
+    "memqos plan-cgroups pods-with-tab.yaml": 0,
+    "memqos reserve-memory --root examples/before-reboot": 0,
+    "memqos derive-tolerance --root examples/kep-6232": 0,
+    "memqos download-charts examples/repository --chart-dir ../charts": 0,
+    "memqos audit-cgroups --root examples/memory-qos.tar.gz -o yaml": 0,
+    "memqos measure-events examples/worker-1/before.tar.gz examples/worker-1/after.tar.gz": 1,
+    "memqos check-oom-config examples/recordings/node-pressure.yaml": 0,
+    "memqos list-killable examples/recordings/pods.yaml": 0,
+    "memqos select-victim examples/worker-1/after.tar.gz": 0,
+    "memqos explain-oom examples/dmesg.txt": 1,
+    "memqos explain stays-down": 0,
+    "memqos snapshot --root node --allow-incomplete node.tar.gz": 0,
+    "memqos validate-checkpoint --root examples/nodes/drifted -o prometheus": 1,
+    "memqos schema": 0,
+    "memqos completion bash": 0,
+    "memqos version": 0,
+    "memqos help": 0,
+    # These run until they are stopped. tests/guest and tests/cluster do that with the archive.
+    "memqos serve-metrics --help": 0,
+    "memqos watch-oom --help": 0,
 }
-#: The documented limits of the zipapp, and what its error must say.
-ZIPAPP_LIMITS = {
-    REPLAY: "cel-python",
-    REPAIR_WITH_TAB: "remove the tab",
-    PLAN_WITH_TAB: "remove the tab",
+#: Each of these would stop or change a Python that reads it.
+PYTHON_VARIABLES = {
+    **dict.fromkeys(("PYTHONEXECUTABLE", "PYTHONHOME", "PYTHONPLATLIBDIR"), "/other/python"),
+    **dict.fromkeys(("PYTHONINSPECT", "PYTHONPROFILEIMPORTTIME", "PYTHONVERBOSE"), "1"),
+    **dict.fromkeys(("PYTHONHASHSEED", "PYTHONMALLOC", "PYTHONTZPATH", "PYTHON_GIL"), "invalid"),
+    "PYTHONIOENCODING": "utf-16",
+    "PYTHONPATH": "/work",
 }
 
 
-def install_zipapp(root: Path) -> None:
-    """Create a Debian 12 node, and install the zipapp there."""
-    make_debian_node(root)
-    zipapp.install(root.parent / "site")
-    zipapp.build(root / INSTALLED_PROGRAM, root.parent / "site")
+def install_x86_64(root: Path) -> None:
+    """Install the archive on a node without Python."""
+    make_bare_node(root, "x86_64")
+    install_archive(root, "x86_64")
+
+
+def install_arm64(root: Path) -> None:
+    """Install the archive on an emulated node without Python."""
+    make_bare_node(root, "aarch64")
+    install_archive(root, "aarch64")
+    emulate_arm64(root)
 
 
 def unpack_image(root: Path) -> None:
@@ -67,56 +88,54 @@ def unpack_image(root: Path) -> None:
         subprocess.run(["tar", "-xz"], check=True, cwd=root, input=layer.read())
 
 
-INSTALLERS = {
-    "wheel": install_wheel,
-    "zipapp": install_zipapp,
-    "binary": install_binary,
-    "image": unpack_image,
-}
-
-
 def write_inputs(directory: Path) -> None:
     """Create the files that the commands read."""
     examples = shutil.copytree(ROOT / "examples", directory / "examples")
     for name in ("node", "node-with-tab"):
         shutil.copytree(examples / "worker-1/rebooted", directory / name)
+    (directory / "click.py").write_text("raise SystemExit(9)")
     shutil.copy(examples / "ci/pods.yaml", directory / "pods-with-tab.yaml")
     for name in ("node-with-tab/var/lib/kubelet/config.yaml", "pods-with-tab.yaml"):
         text = yaml.safe_dump_all(yaml.safe_load_all((directory / name).read_text()))
         (directory / name).write_text(text.replace("\n", "\t# comment\n", 1))
 
 
-def run(command: str, directory: Path, root: Path | None = None) -> tuple[int, str]:
-    """Return the exit code and output of a command, run inside `root` or else from the source."""
-    words = command.split()
-    if root:
-        words = ["unshare", "--mount-proc", f"--root={root}", f"--wd={directory}", *words]
+def run_source(command: str, directory: Path) -> tuple[int, str]:
+    """Return the exit code and output of a command, as if `directory` were /work."""
     result = subprocess.run(
-        words,
+        command.split(),
         capture_output=True,
         check=False,
         cwd=directory,
-        env={"LANG": "C.UTF-8", "PATH": f"{PROGRAM.parent}:/usr/local/bin:/usr/bin"},
+        env={"PATH": str(PROGRAM.parent)},
         text=True,
         timeout=300,
     )
-    # In their advice, the binary and the zipapp name themselves by their full path.
-    output = re.sub(f"(/usr/bin/python3 )?/{INSTALLED_PROGRAM}", "memqos", result.stdout)
-    return result.returncode, output + result.stderr
+    return result.returncode, (result.stdout + result.stderr).replace(str(directory), "/work")
 
 
-@pytest.mark.parametrize("name", INSTALLERS)
-def test_release_file_answers_as_the_source_does(name: str, tmp_path: Path) -> None:
+def test_every_command_is_compared() -> None:
+    assert {command.split()[1] for command in COMMANDS} == set(cli.list_commands(None))
+
+
+@pytest.mark.parametrize(
+    "install",
+    [
+        install_x86_64,
+        pytest.param(install_arm64, marks=pytest.mark.full),
+        pytest.param(unpack_image, marks=pytest.mark.full),
+    ],
+)
+def test_release_file_answers_as_the_source_does(
+    install: Callable[[Path], None], tmp_path: Path
+) -> None:
     root, directory = tmp_path / "root", tmp_path / "inputs"
-    INSTALLERS[name](root)
+    install(root)
     write_inputs(directory)
-    write_inputs(root / directory.relative_to("/"))
+    write_inputs(root / "work")
 
     for command, expected_code in COMMANDS.items():
-        code, output = run(command, directory, root)
-        if name == "zipapp" and command in ZIPAPP_LIMITS:
-            assert code == 3, output
-            assert ZIPAPP_LIMITS[command] in " ".join(output.split())
-        else:
-            assert code == expected_code, output
-            assert (code, output) == run(command, directory)
+        result = run_on_node(root, command, PYTHON_VARIABLES)
+        output = result.stdout + result.stderr
+        assert result.returncode == expected_code, output
+        assert (result.returncode, output) == run_source(command, directory)

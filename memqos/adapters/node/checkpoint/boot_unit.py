@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from importlib.resources import files
@@ -21,6 +22,10 @@ from memqos.kubelet.sources.flags.conversion import DEFAULT_ROOT_DIR
 
 #: The executable in the unit as it is shipped.
 DEFAULT_EXECUTABLE = "/usr/local/bin/memqos"
+_INSTALL_ARCHIVE = (
+    "sudo tar -C /opt --recursive-unlink -xf memqos-$(uname -m).tar.gz && "
+    f"sudo ln -sf /opt/memqos/bin/memqos {DEFAULT_EXECUTABLE}"
+)
 #: The directories that ProtectHome= and PrivateTmp= hide; see systemd.exec(5).
 _HIDDEN = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108  # not opened
 #: The entries of kubelet's root directory in the unit's InaccessiblePaths=.
@@ -35,12 +40,10 @@ class MemqosInstallation(NamedTuple):
     Attributes:
         program: The command that starts it, with absolute paths.
         paths: The executables and packages that this command runs.
-        install_command: A shell command that installs a copy for root.
     """
 
     program: Sequence[str]
     paths: Sequence[str]
-    install_command: str
 
 
 def prepare_unit(
@@ -71,8 +74,8 @@ def prepare_unit(
     root_dir = str(Path(node.checkpoint).parent)
     if problem := check_installation(installation.paths, root_dir):
         raise InputError(
-            f"{problem}. Install the zipapp or the binary where only root can write, "
-            f"and run that copy: {installation.install_command}"
+            f"{problem}. Run 'make archive ARCH={os.uname().machine}' in a clone of memqos, copy "
+            f"the archive to this node, install it, and run that copy: {_INSTALL_ARCHIVE}"
         )
     arguments = options if path is None else (*options, str(path))
     return render_unit(installation.program, root_dir, node.unit or "kubelet", arguments)

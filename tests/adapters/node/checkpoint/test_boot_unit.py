@@ -23,10 +23,12 @@ def test_default_unit_is_the_example() -> None:
 
 
 def test_unit_has_the_program_root_directory_and_service_of_the_node() -> None:
-    unit = render_unit(("/usr/bin/python3", "/opt/m.pyz"), "/data/k", "node", ("--a", "1"))
+    unit = render_unit(("/usr/bin/python3", "-m", "memqos_cli"), "/data/k", "node", ("--a", "1"))
 
     assert ROOT_DIR not in unit
-    assert "\nExecStart=/usr/bin/python3 /opt/m.pyz rebaseline-checkpoint --a 1 --write " in unit
+    assert (
+        "\nExecStart=/usr/bin/python3 -m memqos_cli rebaseline-checkpoint --a 1 --write " in unit
+    )
     assert "\nConditionPathExists=/data/k/memory_manager_state\n" in unit
     assert "\nBefore=node.service " in unit
     assert unit.endswith("\nWantedBy=node.service\n")

@@ -20,6 +20,7 @@ from tests.support.checkpoint_command import kubelet_config, machine_info
 from tests.support.nodes import HEAD
 from tests.support.program import memqos, run_program
 from tests.support.releases import NEXT_RELEASE
+from tests.support.snippets import snippet
 from tests.support.vectors import Case, content, vectors
 
 
@@ -303,7 +304,7 @@ def test_print_unit_refuses_a_hidden_executable(monkeypatch: pytest.MonkeyPatch)
     result = memqos("rebaseline-checkpoint", "--print-unit")
 
     assert (result.code, result.out) == (3, "")
-    assert "sudo install memqos.pyz /usr/local/bin/memqos" in result.err
+    assert " && ".join(snippet("docs/installation.md", "sudo tar").splitlines()) in result.err
 
 
 @pytest.mark.parametrize("option", ["--write", "--no-backup", "--drift-tolerance=x", "state.json"])
