@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 from attrs import evolve
 
@@ -76,7 +76,6 @@ def rebaseline_inputs(
     backup_dir: str | None = None,
     saves_backup: bool = True,
     force: bool = False,
-    program: Sequence[str] = (),
     on_outcome: Callable[[RebaselineResult, WriteResult], None] | None = None,
 ) -> CheckpointRebaseline:
     """Like `rebaseline_node`, for a node that was already read.
@@ -87,7 +86,6 @@ def rebaseline_inputs(
         backup_dir: The directory for the backup. Defaults to that of the checkpoint.
         saves_backup: Whether to save a backup.
         force: Whether to write even if kubelet may be running.
-        program: See `node_access`.
         on_outcome: Called after the attempt to write, even if that raises an error.
     """
     update = rebaseline(inputs.require_validation())
@@ -101,12 +99,10 @@ def rebaseline_inputs(
         if on_outcome is not None:
             on_outcome(update, outcome)
     original = for_repair(before_upgrade(inputs.require_validation()))
-    validation = report_node(
-        inputs._replace(validation=original), result=update.decision, program=program
-    )
+    validation = report_node(inputs._replace(validation=original), result=update.decision)
     if outcome.written and update.decision.other_failures:  # Their fixes need no second update.
         updated = inputs._replace(validation=evolve(original, checkpoint=update.checkpoint))
-        report = report_node(updated, result=update.decision, program=program).report
+        report = report_node(updated, result=update.decision).report
         validation = evolve(validation, report=report)
     return CheckpointRebaseline(validation, update, outcome)
 

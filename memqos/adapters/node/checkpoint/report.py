@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
 
 from attrs import evolve
 
@@ -31,11 +30,8 @@ from memqos.memory_manager.startup.inputs import is_draft, with_coverage
 from memqos.memory_manager.startup.prediction import predict_startup
 
 
-def node_access(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeAccess:
-    """Return the paths and privileges that suggested commands must use.
-
-    `program` is the command that starts memqos, if that is not the script that pip installs.
-    """
+def node_access(inputs: NodeInputs) -> NodeAccess:
+    """Return the paths and privileges that suggested commands must use."""
     path, names = inputs.checkpoint_file, inputs.names
     config = inputs.validation.config if inputs.validation else None
     access = NodeAccess(
@@ -61,7 +57,7 @@ def node_access(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeAccess:
         is_local=is_local,
         needs_root=needs_root,
         recheck_helps=is_hidden and os.geteuid() != 0,
-        program=tuple(program) or (find_program(needs_root=needs_root),),
+        program=(find_program(needs_root=needs_root),),
         arguments=tuple(inputs.names.arguments()),
     )
 
@@ -71,7 +67,6 @@ def report_node(
     *,
     result: ValidationResult | None = None,
     first_start: bool = False,
-    program: Sequence[str] = (),
 ) -> CheckpointValidation:
     """Validate a node's checkpoint or explain its log, and locate the findings.
 
@@ -79,7 +74,6 @@ def report_node(
         inputs: The result of `read_node_inputs`.
         result: The result to report, if the checkpoint was already validated.
         first_start: Whether to accept a node with neither a checkpoint nor a configuration.
-        program: See `node_access`.
 
     Raises:
         InputError: The result depends on unknown data, or the log has no known error.
@@ -91,9 +85,9 @@ def report_node(
             diagnosis = explain_startup_log(inputs.log or "", inputs.image)
         except InputError as error:
             raise error.locate(source=inputs.checkpoint_path) from None
-        return report_log(diagnosis, inputs.image, node_context(inputs, program))
+        return report_log(diagnosis, inputs.image, node_context(inputs))
     result = result or predict_startup(inputs.validation, first_start=first_start)
-    draft = report_validation(inputs.validation, result, node_context(inputs, program))
+    draft = report_validation(inputs.validation, result, node_context(inputs))
     edited = inputs.site.files.content if inputs.site.files else None
     sources = read_setting_sources(inputs.names.config_files, inputs.host, edited)
     findings = [locate_setting(finding, *sources) for finding in draft.report.findings]
@@ -102,10 +96,10 @@ def report_node(
     return place_validation(draft, inputs.site)
 
 
-def node_context(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeContext:
-    """Return the paths and names that a node's findings use. See `node_access` for `program`."""
+def node_context(inputs: NodeInputs) -> NodeContext:
+    """Return the paths and names that a node's findings use."""
     return NodeContext(
-        access=node_access(inputs, program),
+        access=node_access(inputs),
         source="-" if inputs.names.checkpoint == "-" else inputs.checkpoint_path,
         pod_names=inputs.pod_names,
         notes=inputs.notes,
