@@ -5,10 +5,8 @@ import random
 import subprocess
 
 import pytest
-import yaml
 
 from memqos.errors import InputError
-from memqos.formats import goyaml
 from memqos.formats.documents import parse_documents
 from tests.support.control_plane import VERSION
 from tests.support.tools import conda_program
@@ -64,9 +62,7 @@ def read_spec(text):
     return json.loads(json.dumps([document.data["spec"]]))  # JSON has only strings as keys.
 
 
-@pytest.mark.parametrize("loader", [yaml.CSafeLoader, yaml.SafeLoader])
-def test_memqos_reads_what_kubectl_reads(samples, loader, monkeypatch):
-    monkeypatch.setattr(goyaml, "_LOADER", loader)
+def test_memqos_reads_what_kubectl_reads(samples):
     differences = {}
     for text, expected in samples:
         ours, theirs = read_spec(text), [expected["spec"]] if expected else "rejected"

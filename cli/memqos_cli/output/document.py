@@ -28,7 +28,7 @@ def render(document: Mapping[str, Any], output: str) -> str:
             for part in map(_without_surrogates, _yaml_parts(document))
         )
 
-    dumper: Any = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
+    dumper: Any = yaml.CSafeDumper
     text = dump(dumper, allow_unicode=True)
     if escape_workflow_commands(text) != text:
         dumper = cast("Any", type("QuotingDumper", (dumper,), {}))

@@ -11,7 +11,6 @@ from memqos import plan_cgroups
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.records import FAULTS_RECORD
 from memqos.errors import InputError
-from memqos.formats import goyaml
 from memqos.kubelet.config import require_settings
 from tests.support.cases import CASES
 from tests.support.kubelet_files import (
@@ -107,21 +106,18 @@ def test_file_that_memqos_cannot_read_is_unknown(name: str, root: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "code"),
     [
-        ("maxPods:\t110", 3),
+        ("maxPods:\t110", 0),
         ("clusterDNS: [fd00::]", 0),
         ("kubeReserved: {cpu:, memory: 1Gi}", 1),
         ("clusterDNS: [fd00::a, 'fd00::']  # [a:]", 0),
-        ("providerID: |#comment\n  a", 3),
-        ("clusterDNS: [\n\ta]", 3),
+        ("providerID: |#comment\n  a", 0),
+        ("clusterDNS: [\n\ta]", 0),
         ("memorySwap: {}\nlogging:\n\tverbosity: 1", 1),
         ("providerID: !hunter2!a b", 1),
     ],
 )
-def test_only_invalid_yaml_fails_without_libyaml(
-    text: str, code: int, root: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_only_invalid_yaml_fails(text: str, code: int, root: Path) -> None:
     make_node(root, [HEADER + text])
-    monkeypatch.setattr(goyaml, "_LOADER", yaml.SafeLoader)
 
     result = validate(root)
 
@@ -131,19 +127,11 @@ def test_only_invalid_yaml_fails_without_libyaml(
 
 @pytest.mark.parametrize("text", ["maxPods: 110\t# default", "providerID: |\t# comment\n  a"])
 @pytest.mark.parametrize("is_on_node", [True, False])
-def test_valid_tab_is_to_be_removed_only_without_libyaml(
-    text: str, is_on_node: bool, root: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_valid_tab_is_accepted(text: str, is_on_node: bool, root: Path) -> None:
     make_node(root, [HEADER + text])
     (root / "draft.yaml").write_text(HEADER + text)
     source = ("--root", root) if is_on_node else ("--kubelet-config", root / "draft.yaml")
     assert memqos("validate-checkpoint", *source).code == 0
-    monkeypatch.setattr(goyaml, "_LOADER", yaml.SafeLoader)
-
-    result = memqos("validate-checkpoint", *source, "-ojson")
-
-    assert result.code == 3
-    assert "remove the tab" in result.out
 
 
 @pytest.mark.parametrize("text", [*WRONG_TYPES, "a: ["])

@@ -4,7 +4,6 @@ from io import BytesIO
 from typing import Any
 
 import pytest
-import yaml
 
 from memqos.errors import InputError
 from memqos.formats import goyaml, json_stream
@@ -130,12 +129,10 @@ def test_exponential_alias_expansion_raises() -> None:
     assert parse_error("\n".join(lines)).document == 1
 
 
-@pytest.mark.parametrize("loader", [yaml.SafeLoader, yaml.CSafeLoader])
 def test_merge_keys_and_base_60_integers_have_a_bounded_cost(
-    loader: type, monkeypatch: pytest.MonkeyPatch
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """The object loader of PyYAML 6.0.3 would collect 2**60 entries for `doubling`."""
-    monkeypatch.setattr(goyaml, "_LOADER", loader)
+    """A loader that kept each merged entry would collect 2**60 entries for `doubling`."""
     monkeypatch.setattr(goyaml, "_MAX_ALIAS_BYTES", 100_000)
     doubling = "".join(f"- &a{n + 1} {{<<: [*a{n}, *a{n}]}}\n" for n in range(60))
     growing = "".join(f"- &a{n + 1} {{<<: *a{n}, k{n}: 1}}\n" for n in range(100))

@@ -9,7 +9,6 @@ Source: ``DecodeKubeletConfiguration`` in pkg/kubelet/kubeletconfig/util/codec, 
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
@@ -189,7 +188,8 @@ def _parse_yaml(data: bytes, *, is_drop_in: bool) -> Document:
         first = next(documents, None)
     except YAMLSyntaxError as error:
         if goyaml.go_may_accept(data, error):
-            raise InputError(goyaml.describe_unreadable(error), line=error.line) from None
+            message = f"memqos cannot read this YAML: {error.message}"
+            raise InputError(message, line=error.line) from None
         raise
     if first is None:
         return Document(None, 1, 1, lambda _path: 1)
@@ -227,11 +227,8 @@ def _syntax_fault(error: InputError, file: str) -> DecodeFault:
         problem = "a key is an object or a list, which is how YAML reads a {{ template }}"
         fix = "Replace the template with its value."
     else:
-        # Without libyaml, PyYAML quotes the text that it found, which can be part of a secret.
-        # "found unknown escape character 'q'" becomes "found unknown escape character".
-        reason = re.sub(r"(character|handle) '.*'|, but found .*", r"\1", error.message)
-        problem = f"the text is not valid YAML ({reason})"
-        hint = SYNTAX_HINTS.get(reason, "check the indentation, quotes and brackets")
+        problem = f"the text is not valid YAML ({error.message})"
+        hint = SYNTAX_HINTS.get(error.message, "check the indentation, quotes and brackets")
         fix = f"At or just before this line, {hint}."
         if error.line is None:
             fix = "Save the file as UTF-8 text without control characters."
