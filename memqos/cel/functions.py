@@ -114,7 +114,7 @@ def _to_integer(cls: type[int], value: Any) -> Any:
     if isinstance(value, float) and (value <= _MIN_INT or (cls is UintType and value < 0)):
         raise CELEvalError(_OVERFLOW[cls])
     try:
-        return cls(int(value))  # celpy 0.4 would round
+        return cls(int(value))  # celpy would also read a string such as "0x10".
     except (ValueError, OverflowError):
         problem = "type conversion error" if isinstance(value, str) else _OVERFLOW[cls]
         raise CELEvalError(problem) from None
@@ -164,7 +164,6 @@ _STRICT: dict[str, Callable[..., Any]] = {
     "_/_": partial(_arithmetic, _divide),
     "_%_": partial(_arithmetic, _modulo),
     **{name: partial(_compare, name) for name in (*ORDERINGS, "_==_", "_!=_")},
-    "_in_": base_functions["_in_"],  # celpy 0.4 would iterate over an error
     "_[_]": _index,
     "_[?_]": _optional_index,
     "int": partial(_to_integer, IntType),

@@ -115,16 +115,3 @@ def talos_outcome(answer: dict[str, Any]) -> dict[str, Any]:
         "outcome": "value",
         "value": to_json_value(float(value) if isinstance(value, str) else value),
     }
-
-
-def check_vectors() -> None:
-    """Assert that no vector gets a wrong result. Also runs on Python 3.9, without pytest."""
-    for name, min_supported in (("cel.json", 0.95), ("cel-plausible.json", 1)):
-        suite = cases(name)
-        supported = 0
-        for case in suite:
-            actual = outcome(case)
-            is_same = repr(actual) == repr(case["expect"])  # distinguishes 0.0 from -0.0
-            assert is_same or actual == UNSUPPORTED, (case["expression"], actual)
-            supported += is_same
-        assert supported >= min_supported * len(suite), (name, supported)

@@ -144,7 +144,6 @@ suppression_options = option_group(
             "--write-baseline",
             type=click.Path(readable=False),
             metavar="FILE",
-            default=None,  # Otherwise, click 8.3.0 shows other callbacks a placeholder.
             is_eager=True,  # It turns off --baseline.
             help="Accept the current findings, and save them in this file for --baseline.",
         ),

@@ -87,7 +87,7 @@ svg {{ max-width: 100%; height: auto; }}
 """
 
 
-class PlotFile(click.ParamType):  # type: ignore[type-arg]  # not generic in click 8.1
+class PlotFile(click.ParamType[str]):
     """The path of a plot file. Requires matplotlib to be installed."""
 
     name = "FILE.svg|FILE.html|FILE.png"

@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 import gzip
 import os
-import re
 import sys
 import tarfile
 import zlib
@@ -29,11 +28,9 @@ _ENTRY_OVERHEAD = 120  # bytes, in addition to the name and content
 _MAX_ENTRIES = 100_000  # twice the count on a node with 1,000 pods
 _MAX_DEPTH = 100  # directories; a container's cgroup is about 7 deep
 _MAX_LINK_TEXT = 1024  # characters in all the link targets that one path leads through
-# Limits for one member's headers. An extended header has one line per field. A long number in
-# one takes quadratic time in Python before 3.11.10 and 3.12.6.
+# Limits for one member's headers. An extended header has one line per field.
 _MAX_HEADER = 64 * 1024
 _MAX_HEADER_LINES = 100
-_LONG_NUMBER = re.compile(rb"[0-9]{256}")
 _BLOCK = 512
 _CHUNK_BYTES = 1024 * 1024
 _TOO_LONG = f"more than {_MAX_BYTES >> 20} MiB"
@@ -143,7 +140,7 @@ class _ForwardReader:
             raise TooLargeError("a file has oversized headers")
         data = self._read(size)
         self._header_lines += data.count(b"\n")
-        if self._header_lines > _MAX_HEADER_LINES or _LONG_NUMBER.search(data):
+        if self._header_lines > _MAX_HEADER_LINES:
             raise TooLargeError("a file has oversized headers")
         return data
 

@@ -186,10 +186,7 @@ def _may_select(selector: Mapping[str, object], pod: Pod, base: object) -> bool:
 def selects(pattern: object, names: Collection[str]) -> bool:
     """Match the usual forms of a selector's regular expression. Running it could hang."""
     globs = _as_globs(str(pattern or "*"))
-    try:
-        return any(fnmatchcase(name, glob) for glob in globs for name in names)
-    except re.error:  # Python 3.9 rejects a range such as [z-a].
-        return False
+    return any(fnmatchcase(name, glob) for glob in globs for name in names)
 
 
 def is_supported_pattern(pattern: object) -> bool:

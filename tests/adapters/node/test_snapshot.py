@@ -336,8 +336,8 @@ def test_oversized_header_is_rejected(kind: str, tmp_path: Path) -> None:
     """Python's tarfile takes quadratic time to parse an oversized header."""
     path = tmp_path / "x.tar"
     path.write_bytes(HEADERS[kind] + header("x", b"0") + bytes(1024))
-    # Recent versions of tarfile reject the map themselves.
-    alternative = "|nor a tar archive" if kind == "a map without an end" else ""
+    is_rejected_by_tarfile = kind in ("a long number", "a map without an end")
+    alternative = "|nor a tar archive" if is_rejected_by_tarfile else ""
     with pytest.raises(HostIOError, match=f"too large for .*oversized headers{alternative}"):
         Archive(str(path))
 

@@ -28,7 +28,6 @@ from pathlib import Path
 
 MIB = 1 << 20
 PAGE = 4096
-MAP_NORESERVE = 0x4000  # mmap defines this only in Python 3.13 and later
 SYS_PROCESS_MRELEASE = 448
 
 
@@ -44,7 +43,7 @@ def touch(memory: mmap.mmap, start: int, end: int) -> None:
 
 def anonymous(size: int) -> mmap.mmap:
     """Map private memory in base pages, so that usage moves in steps of 4 KiB."""
-    flags = mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS | MAP_NORESERVE
+    flags = mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS | mmap.MAP_NORESERVE
     memory = mmap.mmap(-1, size, flags=flags)
     memory.madvise(mmap.MADV_NOHUGEPAGE)
     return memory

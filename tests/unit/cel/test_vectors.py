@@ -9,7 +9,6 @@ from memqos.core.expression import compile_ranking, compile_trigger
 from tests.support.cel_vectors import (
     UNSUPPORTED,
     cases,
-    check_vectors,
     outcome,
     ranking_values,
     trigger_values,
@@ -43,7 +42,15 @@ def test_sample_of_the_vectors_has_the_results_of_cel_go() -> None:
 
 @pytest.mark.slow
 def test_vectors_are_never_wrong_and_95_percent_supported() -> None:
-    check_vectors()
+    for name, min_supported in (("cel.json", 0.95), ("cel-plausible.json", 1)):
+        suite = cases(name)
+        supported = 0
+        for case in suite:
+            actual = outcome(case)
+            is_same = repr(actual) == repr(case["expect"])  # distinguishes 0.0 from -0.0
+            assert is_same or actual == UNSUPPORTED, (case["expression"], actual)
+            supported += is_same
+        assert supported >= min_supported * len(suite), (name, supported)
 
 
 def test_type_and_evaluation_errors_have_the_message_of_cel_go() -> None:
