@@ -109,7 +109,7 @@ class InputError(MemqosError):
 
 
 class MissingDependencyError(MemqosError):
-    """A required package is not installed, such as cel-python in the zipapp."""
+    """A required program is not installed, such as Helm."""
 
 
 class QuantityError(InputError):

@@ -23,7 +23,6 @@ from memqos.cel.types import (
     map_of,
     optional_of,
 )
-from memqos.errors import MissingDependencyError
 
 
 class OOMClass(IntEnum):
@@ -211,16 +210,9 @@ def compile_expression(
     Raises:
         UnsupportedError: memqos cannot guarantee the same result as Talos.
         CompileError: Talos rejects the expression.
-        MissingDependencyError: celpy is not installed, as in the zipapp.
     """
-    try:  # celpy is slow to load, and missing in the zipapp.
-        from memqos.cel.program import Program, parse_and_check  # noqa: PLC0415 - needs celpy
-        from memqos.core._clauses import map_keys, path_literals, split  # noqa: PLC0415 - celpy
-    except ModuleNotFoundError as error:
-        raise MissingDependencyError(
-            "OOM expressions need cel-python, which is not installed (the zipapp cannot include "
-            "it); use the memqos binary, the container image or the wheel (pip install)"
-        ) from error
+    from memqos.cel.program import Program, parse_and_check  # noqa: PLC0415 - celpy is slow to load
+    from memqos.core._clauses import map_keys, path_literals, split  # noqa: PLC0415 - celpy
 
     parsed = parse_and_check(text, environment, result)
 

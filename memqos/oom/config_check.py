@@ -94,7 +94,6 @@ def check_config(
 
     Raises:
         InputError: The input holds no OOMConfig, or the Talos version is unusable.
-        MissingDependencyError: celpy is not installed, as in the zipapp.
     """
     locations = _field_locations(names, (source, *patches))
     config, depends_on_version = None, False

@@ -12,7 +12,6 @@ class MissingInput(StrEnum):
     """An input that a check needs. The CLI maps each to the option that supplies it."""
 
     CAPTURE_TIME = "capture-time"
-    CEL_ENGINE = "cel-engine"
     CGROUP_CONTROLLERS = "cgroup-controllers"
     CGROUP_DRIVER = "cgroup-driver"
     CGROUP_FILES = "cgroup-files"
