@@ -68,6 +68,7 @@ class Checker:
         self._declarations = Declarations(environment)
         self._budget = _Budget()
         self._legacy_cel = environment.legacy_cel
+        self._lax_loops = environment.lax_loops
         self._scope = {name: type_ for name, (type_, _) in environment.constants.items()}
         self._scope.update(environment.variables)
         self._ranges: dict[str, Node] = {}  # of the enclosing loops, by loop variable
@@ -200,8 +201,9 @@ class Checker:
             return BOOL
 
         args = self._argument_types(call)
-        # cel-go rejects 1 < 2.0, but accepts it everywhere once it has checked its first loop.
-        if call.name in ORDERINGS and self._has_seen_loop and set(args) <= NUMBERS:
+        # cel-go rejects 1 < 2.0, but older ones accept it everywhere after their first loop.
+        mixes_numbers = self._lax_loops and self._has_seen_loop
+        if call.name in ORDERINGS and mixes_numbers and set(args) <= NUMBERS:
             return BOOL
         if call.name in ("_&&_", "_||_"):
             self._require_bools(call.args, args)

@@ -135,7 +135,9 @@ TRIGGER_FUNCTIONS: Final = {
 }
 
 
-def expression_environment(names: Mapping[str, Variable], *, legacy_cel: bool) -> Environment:
+def expression_environment(
+    names: Mapping[str, Variable], *, legacy_cel: bool, lax_loops: bool = False
+) -> Environment:
     """Declare what an expression may use. `names` is `TRIGGER_NAMES` or `RANKING_NAMES`."""
     is_trigger = names is TRIGGER_NAMES
     other_names = RANKING_NAMES if is_trigger else TRIGGER_NAMES
@@ -153,6 +155,7 @@ def expression_environment(names: Mapping[str, Variable], *, legacy_cel: bool) -
             **dict.fromkeys(_SWAP_NAMES, "Talos has no swap variables"),
         },
         legacy_cel=legacy_cel,
+        lax_loops=lax_loops,
     )
 
 
@@ -182,20 +185,25 @@ class CompiledExpression:
     evaluate: Callable[[Mapping[str, Any]], Any] = field(repr=False, eq=False)
 
 
-def compile_trigger(text: str, *, legacy_cel: bool = False) -> CompiledExpression:
+def compile_trigger(
+    text: str, *, legacy_cel: bool = False, lax_loops: bool = False
+) -> CompiledExpression:
     """Compile a ``triggerExpression``. See `compile_expression` for the errors.
 
     Args:
         text: An expression of type bool.
         legacy_cel: Match the behavior of cel-go versions older than 0.30.
+        lax_loops: Match how cel-go up to 0.31 checks types in and after a loop.
     """
-    environment = expression_environment(TRIGGER_NAMES, legacy_cel=legacy_cel)
+    environment = expression_environment(TRIGGER_NAMES, legacy_cel=legacy_cel, lax_loops=lax_loops)
     return compile_expression(text, environment, BOOL)
 
 
-def compile_ranking(text: str, *, legacy_cel: bool = False) -> CompiledExpression:
+def compile_ranking(
+    text: str, *, legacy_cel: bool = False, lax_loops: bool = False
+) -> CompiledExpression:
     """Compile a ``cgroupRankingExpression``, of type double. See `compile_trigger`."""
-    environment = expression_environment(RANKING_NAMES, legacy_cel=legacy_cel)
+    environment = expression_environment(RANKING_NAMES, legacy_cel=legacy_cel, lax_loops=lax_loops)
     return compile_expression(text, environment, DOUBLE)
 
 

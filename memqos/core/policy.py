@@ -46,6 +46,8 @@ class TalosRules:
             ``d_qos_memory_max`` can differ from 0.
         legacy_cel: Whether cel-go is older than 0.30, in which case comparing NaN with an operator
             such as ``<`` is an error.
+        lax_loops: Whether an operator such as ``<`` accepts two types of numbers in or after a
+            loop such as ``exists()``.
         warning: Set if the version is newer than any known one.
     """
 
@@ -59,6 +61,7 @@ class TalosRules:
     ranks_own_workloads: bool = True
     has_size_rates: bool = True
     legacy_cel: bool = False
+    lax_loops: bool = False
     warning: str | None = None
 
 

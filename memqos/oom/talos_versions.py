@@ -75,6 +75,7 @@ def talos_rules(text: str) -> TalosRules:
         ranks_own_workloads=talos_has(version, TalosFeature.KILLS_OWN_WORKLOADS),
         has_size_rates=talos_has(version, TalosFeature.SIZE_RATES),
         legacy_cel=not talos_has(version, TalosFeature.ORDERS_NAN),
+        lax_loops=not talos_has(version, TalosFeature.STRICT_LOOPS),
         warning=talos_warning(version),
     )
 

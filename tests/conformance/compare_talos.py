@@ -10,7 +10,6 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from memqos.oom.talos_versions import talos_rules
 from tests.conformance.build import TALOS, build_talos
 from tests.support.cel_vectors import UNSUPPORTED, cases, expression_query, outcome, talos_outcome
 from tests.support.expressions import random_case
@@ -23,10 +22,9 @@ def compare(program: Path, name: str, suite: list[dict[str, Any]]) -> int:
     """Print each wrong result and a summary; return the number of wrong results."""
     queries = "".join(f"{json.dumps(expression_query(case))}\n" for case in suite)
     responses = subprocess.check_output([program], input=queries.encode()).splitlines()
-    legacy_cel = talos_rules(TALOS).legacy_cel
     counts = Counter(wrong=0)
     for case, response in zip(suite, map(json.loads, responses), strict=True):
-        actual = outcome(case, legacy_cel=legacy_cel)
+        actual = outcome(case, talos=TALOS)
         # repr() distinguishes 0.0 from -0.0.
         if actual == UNSUPPORTED or repr(actual) == repr(talos_outcome(response)):
             counts[actual["outcome"]] += 1

@@ -14,9 +14,12 @@ from memqos.core.expression import (
     compile_trigger,
     expression_environment,
 )
+from memqos.oom.talos_versions import talos_rules
 
 
 VECTORS = Path(__file__).parents[1] / "data" / "vectors"
+#: The Talos version whose cel-go behaves like the one that the vectors were recorded with.
+VECTORS_TALOS = "1.14"
 UNSUPPORTED = {"outcome": "unsupported"}
 NEVER_NS = 2**63 - 1
 #: The environment of a trigger on the newest Talos.
@@ -63,12 +66,15 @@ def to_json_value(value: object) -> object:
     return {math.inf: "Infinity", -math.inf: "-Infinity"}.get(value, value)  # type: ignore[call-overload]  # any key may be looked up
 
 
-def outcome(case: dict[str, Any], *, legacy_cel: bool = False) -> dict[str, Any]:
-    """Return memqos' result for a case, in the format of the vectors."""
+def outcome(case: dict[str, Any], *, talos: str = VECTORS_TALOS) -> dict[str, Any]:
+    """Return memqos' result for a case on a Talos version, in the format of the vectors."""
+    rules = talos_rules(talos)
     ranks = case["kind"] == "rank"
     compiler = compile_ranking if ranks else compile_trigger
     try:
-        checked = compiler(case["expression"], legacy_cel=legacy_cel)
+        checked = compiler(
+            case["expression"], legacy_cel=rules.legacy_cel, lax_loops=rules.lax_loops
+        )
     except CompileError as error:
         error.excerpt(case["expression"])  # must not raise
         return (

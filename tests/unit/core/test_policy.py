@@ -67,6 +67,7 @@ def test_default_policy_follows_the_newest_talos() -> None:
         "ranks_own_workloads": True,
         "has_size_rates": True,
         "legacy_cel": False,
+        "lax_loops": False,
         "warning": None,
     }
 

@@ -80,6 +80,18 @@ def test_patch_keeps_omitted_expressions_since_1_14_5(
     assert ("patch-resets" in [finding["code"] for finding in result["findings"]]) is not is_kept
 
 
+@pytest.mark.parametrize(
+    ("threshold", "version", "is_valid"),
+    [("5", "1.14.9", True), ("5", "1.15.0", False), ("5.0", "1.15.0", True)],
+)
+def test_loop_cannot_compare_a_double_with_an_int_since_1_15(
+    threshold: str, version: str, is_valid: bool
+) -> None:
+    trigger = f"[System, Podruntime].exists(c, qos_memory_full_avg10[c] > {threshold})"
+
+    assert check(config(trigger), f"--talos-version={version}").json["valid"] is is_valid
+
+
 @pytest.mark.parametrize("file", ["current", "peak", "max"])
 def test_usage_derivative_warns_in_check_and_replay(file: str) -> None:
     trigger = f"d_qos_memory_{file}[Besteffort] > 1.0"
