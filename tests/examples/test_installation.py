@@ -131,10 +131,10 @@ def test_pre_commit_installs_and_runs_the_hook(clone: Path, tmp_path: Path) -> N
         install -D '{EXAMPLES}/ci/pods.yaml' deploy/pods.yaml
         install -D '{EXAMPLES}/ci/kubelet-next.yaml' node/kubelet.yaml
         git init -q; git add .
-        export PYTHONPATH='{tmp_path}/site' PRE_COMMIT_HOME='{tmp_path}/cache'
-        export PATH='{newest_python()}':$PATH
-        python {PIP_INSTALL} --target "$PYTHONPATH" pre-commit
-        python -m pre_commit run --verbose
+        export PRE_COMMIT_HOME='{tmp_path}/cache' PATH='{newest_python()}':$PATH
+        python -m venv '{tmp_path}/installer'
+        '{tmp_path}/installer/bin/python' {PIP_INSTALL} pre-commit
+        '{tmp_path}/installer/bin/pre-commit' run --verbose
     """
 
     output = run_shell(script, tmp_path / "shop")
