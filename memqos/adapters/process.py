@@ -11,6 +11,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from types import FrameType
+from typing import Self
 
 
 _MAX_WAIT_MS = 86_400_000
@@ -33,7 +34,7 @@ class SignalClock:
         self._poll = select.poll()
         self._poll.register(self._wakeup_reader, select.POLLIN)
 
-    def __enter__(self) -> SignalClock:  # noqa: PYI034  # typing.Self needs Python 3.11
+    def __enter__(self) -> Self:
         """Install the handlers."""
         self._old_wakeup_fd = signal.set_wakeup_fd(
             self._wakeup_writer.fileno(), warn_on_full_buffer=False

@@ -1,9 +1,8 @@
-"""Small helpers: string enums, lazy exports, integer parsing and grouping."""
+"""Small helpers: lazy exports, integer parsing and grouping."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Mapping
-from enum import Enum
 from importlib import import_module
 from typing import Any, TypeVar
 
@@ -11,12 +10,6 @@ from memqos.errors import InputError
 
 
 _T = TypeVar("_T")
-
-
-class StrEnum(str, Enum):
-    """A backport of `enum.StrEnum` from Python 3.11."""
-
-    __str__ = str.__str__
 
 
 def load_on_demand(

@@ -1,6 +1,6 @@
 """QoS classes and Memory QoS policies, which the parsers and the calculator share."""
 
-from memqos.base._util import StrEnum
+from enum import StrEnum
 
 
 class QOSClass(StrEnum):

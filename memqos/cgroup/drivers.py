@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import posixpath
+from enum import StrEnum
 from functools import lru_cache
 
-from memqos.base._util import StrEnum
 from memqos.base.qos import QOSClass
 
 

@@ -5,9 +5,9 @@ Each function raises TypeError or InputError.
 
 from __future__ import annotations
 
+from enum import StrEnum
 from typing import TypeVar
 
-from memqos.base._util import StrEnum
 from memqos.base.arguments import plain_scalar, require_type, require_unsigned
 from memqos.base.qos import ALPHA_FACTOR, GATED_POLICIES, ReservationPolicy
 from memqos.base.quantity import MAX_INT64

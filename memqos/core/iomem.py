@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
+from enum import StrEnum
 from typing import ClassVar
 
 from attrs import evolve, field, frozen
 
-from memqos.base._util import StrEnum, parse_int
+from memqos.base._util import parse_int
 from memqos.base.arguments import (
     plain_int,
     plain_optional_int,

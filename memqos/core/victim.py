@@ -6,12 +6,12 @@ Source: RankCgroups and SelectVictim in Talos' OOM controller.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from enum import StrEnum
 from math import inf
 from typing import Literal, NoReturn
 
 from attrs import evolve, field, frozen
 
-from memqos.base._util import StrEnum
 from memqos.base.arguments import plain_optional_int, plain_scalar, require_type, require_unsigned
 from memqos.base.qos import QOSClass
 from memqos.cel.errors import EvaluationError

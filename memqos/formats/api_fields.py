@@ -6,9 +6,9 @@ The known fields are those of the newest supported version; see `_api_table`.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from enum import StrEnum
 from functools import cache, lru_cache
 
-from memqos.base._util import StrEnum
 from memqos.base.wording import nearest
 from memqos.errors import InputError
 from memqos.formats._api_table import API_TYPES

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from enum import StrEnum
 from typing import Final
 
 from attrs import frozen
 
-from memqos.base._util import StrEnum
 from memqos.base.versions import VERIFIED_KUBELETS
 from memqos.errors import InputError
 

@@ -15,7 +15,8 @@ changes. tests/conformance/test_resize.py verifies this.
 
 from __future__ import annotations
 
-from memqos.base._util import StrEnum
+from enum import StrEnum
+
 from memqos.base.versions import Feature, kubelet_has
 
 

@@ -7,12 +7,13 @@ import posixpath
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from enum import StrEnum
 from math import isfinite
 from typing import Any
 
 from attrs import frozen
 
-from memqos.base._util import StrEnum, parse_int
+from memqos.base._util import parse_int
 from memqos.core.expression import (
     NEVER_NS,
     SINCE_TRIGGER,

@@ -6,11 +6,11 @@ If the trigger fires, the caller selects the victim. A live handler reads the ca
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
+from enum import StrEnum
 from typing import Any
 
 from attrs import Factory, evolve, frozen
 
-from memqos.base._util import StrEnum
 from memqos.cgroup.tree import TreeFiles
 from memqos.cgroup.values import has_mglru
 from memqos.core.expression import NEVER_NS, CompiledExpression

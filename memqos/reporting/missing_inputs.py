@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from enum import StrEnum
+
 from attrs import field, frozen
 
-from memqos.base._util import StrEnum
 from memqos.errors import HostIOError, InputError
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
+from enum import StrEnum
 from typing import Any, NamedTuple, Protocol
 
 from attrs import evolve, field, frozen
 
-from memqos.base._util import StrEnum
 from memqos.base.arguments import require_type
 from memqos.base.wording import did_you_mean, nearest
 from memqos.errors import InputError

@@ -8,11 +8,11 @@ of these cautions itself.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from enum import StrEnum
 from typing import Final, NamedTuple, Union
 
 from attrs import frozen
 
-from memqos.base._util import StrEnum
 from memqos.base.quantity import MIB, bytes_quantity
 from memqos.reporting import cautions
 

@@ -6,10 +6,10 @@ Source: kubelet ``pkg/kubelet/cm/memorymanager/state``; v3 came with kubernetes/
 from __future__ import annotations
 
 from contextlib import suppress
+from enum import StrEnum
 
 from attrs import evolve, frozen
 
-from memqos.base._util import StrEnum
 from memqos.base.versions import Feature, kubelet_has
 from memqos.errors import JSONSyntaxError
 from memqos.formats.gojson import Object, Value, fold, parse

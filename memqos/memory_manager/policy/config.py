@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from enum import StrEnum
 
 from attrs import evolve, field, frozen
 
-from memqos.base._util import StrEnum
 from memqos.base.quantity import Quantity, is_hugepages, parse_exact_quantity
 from memqos.base.versions import DEFAULT_KUBELET, LAST_WITHOUT_KEP_6232, Feature, kubelet_has
 from memqos.core.iomem import KernelImage

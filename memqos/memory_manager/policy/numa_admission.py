@@ -8,12 +8,12 @@ can rule out more NUMA nodes. Source: ``memorymanager/policy_static.go`` and
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from enum import StrEnum
 from itertools import combinations
 from typing import Final
 
 from attrs import evolve, frozen
 
-from memqos.base._util import StrEnum
 from memqos.base.quantity import bytes_quantity, is_hugepages, parse_exact_quantity
 from memqos.base.versions import DEFAULT_KUBELET, Feature, kubelet_has
 from memqos.errors import InputError

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
+from enum import StrEnum
 
-from memqos.base._util import StrEnum
 from memqos.cgroup.paths import parent_of
 from memqos.memory_qos.audit.result import Audit, AuditedContainer
 from memqos.memory_qos.hierarchy import CgroupNames

@@ -7,11 +7,11 @@ restarted container gets a new cgroup whose counters start at 0.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from enum import StrEnum
 from typing import Any, NamedTuple
 
 from attrs import evolve, frozen
 
-from memqos.base._util import StrEnum
 from memqos.cgroup.paths import crun_child, parent_of
 from memqos.cgroup.pressure import Pressure, parse_pressure
 from memqos.cgroup.tree import CgroupFiles, CgroupTree

@@ -5,11 +5,11 @@ from __future__ import annotations
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from enum import StrEnum
 from typing import Any
 
 from attrs import evolve, frozen
 
-from memqos.base._util import StrEnum
 from memqos.base.quantity import format_bytes
 from memqos.errors import InputError
 from memqos.memory_qos.audit.events import Window

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Sequence
+from enum import StrEnum
 from typing import Any, NamedTuple
 
 from attrs import frozen
 
-from memqos.base._util import StrEnum
 from memqos.base.wording import format_names
 from memqos.errors import MemqosError, redact_url, redact_urls
 from memqos.reporting.findings import Note

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
+from enum import StrEnum
 
-from memqos.base._util import StrEnum
 from memqos.base.wording import join_words
 from memqos.errors import InputError
 from memqos.reporting.findings import Location

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from enum import StrEnum
 from typing import Any, NamedTuple
 
-from memqos.base._util import StrEnum
 from memqos.formats.api_fields import POD_SPECS
 from memqos.formats.fields import lookup
 

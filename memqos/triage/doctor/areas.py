@@ -7,11 +7,11 @@ an input that cannot be read for one does not hide the answers to the others.
 from __future__ import annotations
 
 from collections.abc import Collection
+from enum import StrEnum
 from typing import TYPE_CHECKING
 
 from attrs import evolve, field, frozen
 
-from memqos.base._util import StrEnum
 from memqos.reporting.findings import Finding, Note, expand_findings
 from memqos.reporting.missing_inputs import MissingInput
 from memqos.reporting.report import Report

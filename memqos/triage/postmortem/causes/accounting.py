@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping
+from enum import StrEnum
 
 from attrs import evolve, frozen
 
-from memqos.base._util import StrEnum
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.triage.postmortem.events import OOMEvent
 
