@@ -14,9 +14,9 @@ from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.proxy import open_proxy
 from memqos.adapters.fs.inputs import read_input
 from memqos.errors import HostIOError, InputError, MemqosError
+from memqos.formats.merge_patch import merge_patch
 from memqos.kubelet.sources.files.loader import parse_fragment
 from memqos.kubelet.sources.settings.effective import effective_config
-from memqos.kubelet.sources.settings.merging import merge_patch
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.memory_qos.cluster import cluster_status
 from memqos.memory_qos.cluster_results import Proposal

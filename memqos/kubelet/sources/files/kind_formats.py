@@ -23,6 +23,7 @@ from memqos.base.versions import parse_kubelet_version
 from memqos.base.wording import join_words
 from memqos.errors import InputError
 from memqos.formats import fields
+from memqos.formats.merge_patch import merge_patch
 from memqos.kubelet.sources.files.document_fields import Field, config_fragment, flags_fragment
 from memqos.kubelet.sources.files.hidden_settings import (
     RefusedSettingError,
@@ -30,7 +31,7 @@ from memqos.kubelet.sources.files.hidden_settings import (
     reject_named_settings,
 )
 from memqos.kubelet.sources.settings.fragment import API_VERSION, KIND, ConfigFragment
-from memqos.kubelet.sources.settings.merging import apply_overlay, merge_patch, reserialize
+from memqos.kubelet.sources.settings.merging import apply_overlay, reserialize
 from memqos.kubelet.sources.settings.unread import KIND_API_VERSION, settings_in_data
 
 
