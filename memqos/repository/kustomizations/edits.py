@@ -16,7 +16,7 @@ from memqos.formats.documents import wrap_mapping
 from memqos.formats.fields import list_at, text_at
 from memqos.repository.files.facts import Question
 from memqos.repository.kustomizations.fields import key_in, with_items
-from memqos.repository.kustomizations.listing import Listing
+from memqos.repository.kustomizations.listing import FolderListing
 from memqos.repository.kustomizations.model import Inputs, Kustomization, Original
 
 
@@ -77,7 +77,7 @@ class Edited(Question["Kustomization | None"]):
     directory: str
     root: str
     edits: Edits
-    listing: Listing
+    listing: FolderListing
 
 
 def mentions_size(patch: str) -> bool:

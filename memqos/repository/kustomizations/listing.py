@@ -17,7 +17,7 @@ _WILDCARDS = {"*": ".*", "?": "."}
 
 
 @frozen(kw_only=True)
-class Listing:
+class FolderListing:
     """The files of a folder that count as manifests. The defaults are those of Flux.
 
     Attributes:
@@ -40,7 +40,7 @@ class Listing:
     def selects(self, path: str) -> bool:
         """Return whether a file counts, given its path in the folder.
 
-        >>> Listing(include="{*/app,web}.yaml", exclude="test/*").selects("apps/db/app.yaml")
+        >>> FolderListing(include="{*/app,web}.yaml", exclude="test/*").selects("apps/db/app.yaml")
         True
         """
         if not path.endswith(self.extensions) or (self.exclude and _matches(self.exclude, path)):

@@ -92,7 +92,7 @@ class Kustomization:
         problems: Why it or a base must not be rendered, by message, in the order of discovery.
         distant_files: See `Original`.
         is_listing: Whether memqos has made it, to list the manifests in the directory.
-        selection: The `Listing.selection`, if it lists only a part of them.
+        selection: The `FolderListing.selection`, if it lists only a part of them.
         changes_resources: Whether it or a base does more than list resources.
         needs_helm: Whether it or a base has a Helm chart.
         has_inline_content: Whether it or a base has more than `adds_no_content` allows.

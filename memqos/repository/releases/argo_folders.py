@@ -17,7 +17,7 @@ from memqos.formats.fields import list_at, lookup, text_at
 from memqos.formats.helm_values import merge, parse_values
 from memqos.repository.files.facts import RepositoryFiles
 from memqos.repository.kustomizations.edits import Edits
-from memqos.repository.kustomizations.listing import Listing
+from memqos.repository.kustomizations.listing import FolderListing
 from memqos.repository.releases.model import Cluster, Folder
 from memqos.repository.releases.placeholders import has_placeholder, without_parameters
 from memqos.repository.releases.source_paths import components_of, has_parameters
@@ -39,7 +39,7 @@ def read_folder(application: object, source: Mapping[str, Any], files: Repositor
     for file in overrides:
         with suppress(MemqosError):  # With an invalid file, Argo CD deploys nothing.
             source = merge(source, parse_values(files.read(file), file))
-    listing = Listing(
+    listing = FolderListing(
         extensions=(".yaml", ".yml", ".json"),
         recurses=lookup(source, "directory", "recurse") is True,
         include=text_at(source, "directory", "include"),

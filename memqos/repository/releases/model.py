@@ -18,7 +18,7 @@ from memqos.repository.downloads.remote_chart import RemoteChart
 from memqos.repository.files.errors import Cause
 from memqos.repository.files.facts import RepositoryFiles
 from memqos.repository.kustomizations.edits import NO_EDITS, Edits
-from memqos.repository.kustomizations.listing import Listing
+from memqos.repository.kustomizations.listing import FolderListing
 from memqos.repository.releases.variables import SubstitutedSize, Variables
 
 
@@ -173,7 +173,7 @@ class Folder:
     cluster: Cluster = UNKNOWN_CLUSTER
     default_namespace: str = ""
     variables: Variables | None = None
-    listing: Listing = Factory(Listing)
+    listing: FolderListing = Factory(FolderListing)
     override_files: tuple[str, ...] = ()
     element: str = ""
     is_in_artifact: bool = False

@@ -2,7 +2,7 @@
 
 import pytest
 
-from memqos.repository.kustomizations.listing import Listing
+from memqos.repository.kustomizations.listing import FolderListing
 
 
 @pytest.mark.parametrize(
@@ -26,4 +26,4 @@ from memqos.repository.kustomizations.listing import Listing
     ],
 )
 def test_glob_selects_a_file(glob, path, expected):
-    assert Listing(include=glob).selects(path) is expected
+    assert FolderListing(include=glob).selects(path) is expected
