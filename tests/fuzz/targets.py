@@ -74,7 +74,10 @@ from memqos.repository.downloads.index import ONLY_CHART, index_with, read_links
 from memqos.repository.downloads.ranges import is_in_range
 from memqos.repository.files.errors import classify_rejection
 from memqos.repository.kustomizations.fields import is_leftover_patch, is_remote, references
+from memqos.repository.kustomizations.listing import FolderListing
 from memqos.repository.releases.model import OutOfScopeError
+from memqos.repository.releases.secrets import has_plain_values, secret_text
+from memqos.repository.releases.template_patches import can_set_release, effective_part
 from memqos.repository.releases.variables import Value, Variables
 from memqos.triage.postmortem.report import explain_text
 from tests.support.cel_vectors import outcome
@@ -257,6 +260,28 @@ def substitute_variables(source: str) -> None:
     assert result.text.count("\n") == source.count("\n")
 
 
+def read_template_patch(source: str) -> None:
+    """Judge a patch. If it can set a release beside a folder, it can beside a chart too."""
+    if can_set_release(source, has_releases=False):
+        assert effective_part(source)
+        assert can_set_release(source, has_releases=True)
+
+
+def match_glob(source: str) -> None:
+    """Take the first line for a glob. A file cannot be both included and excluded by it."""
+    glob, _, name = source.partition("\n")
+    path = f"{name}.yaml"
+    assert not glob or FolderListing(include=glob).selects(path) != FolderListing(
+        exclude=glob
+    ).selects(path)
+
+
+def read_secret(data: object) -> None:
+    """Read the values in a Secret."""
+    if text := secret_text(data, "values.yaml"):
+        has_plain_values(text)
+
+
 def check_chart_url(url: str) -> None:
     """Check a URL. If it is accepted, another parser must find the same host in it."""
     server = server_of(url)
@@ -414,6 +439,20 @@ TARGETS = (
         words(
             "v1.2.3+a\n>= 1.2, <2 || ^0.3.x", "1.0.0-rc.1\n1.0.0-0 - 1.4", "0.2.1\n~0.2 !=0.2.0"
         ),
+    ),
+    Target(
+        "template-patch",
+        text(read_template_patch),
+        words(
+            "{{- if .a }}\nspec:\n  syncPolicy: {}\n  {{- toYaml .b | nindent 2 }}\n{{- end }}",
+            "spec:\n  sources:\n  - path: {{ .a }}\n    kustomize:\n      images: []",
+        ),
+    ),
+    Target("argo-glob", text(match_glob), words("{*/a,b[!c-d]?\\*}.yaml\nx/a")),
+    Target(
+        "secret-values",
+        plain(read_secret),
+        words("data: {values.yaml: YTogMUdp}\n---\nstringData: {values.yaml: 'a: ENC[b]'}"),
     ),
     Target(
         "flux-variables",
