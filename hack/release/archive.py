@@ -175,7 +175,11 @@ def unpack(data: bytes, parent: Path) -> None:
 
 
 def _run(*command: str | Path, stdin: bytes = b"") -> bytes:
-    return subprocess.check_output(command, cwd=ROOT, input=stdin, timeout=_STEP_SECONDS)
+    # A Python that loads cached bytecode interns other strings, and so compiles to other bytes.
+    environment = os.environ | {"PYTHONDONTWRITEBYTECODE": "1"}
+    return subprocess.check_output(
+        command, cwd=ROOT, env=environment, input=stdin, timeout=_STEP_SECONDS
+    )
 
 
 if __name__ == "__main__":
