@@ -108,7 +108,6 @@ class OOMPolicy:
     Raises:
         TypeError: An argument has the wrong type.
         InputError: Talos rejects an expression, or memqos cannot evaluate it.
-        MemqosError: celpy is not installed, as in the zipapp.
     """
 
     trigger: CompiledExpression = field(default=None, converter=_to_trigger)
