@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from itertools import pairwise
 
 import click
 
@@ -73,7 +74,7 @@ def _suggest_reader(name: str, ctx: click.Context) -> str:
     if ctx.command is cli:
         return suggest_command(words) if COMMANDS.keys().isdisjoint(words) else ""
     if name in ("-f", "--filename"):
-        return suggest_command(value for option, value in zip(words, words[1:]) if option == name)
+        return suggest_command(value for option, value in pairwise(words) if option == name)
     return ""
 
 

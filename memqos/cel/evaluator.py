@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import reduce
+from itertools import batched
 from typing import Any
 
 from celpy.celtypes import BoolType, ListType, MapType
@@ -65,7 +66,7 @@ class TalosEvaluator(Evaluator):
         items: Any = self.exprlist(tree)
         if isinstance(items, CELEvalError):
             return items
-        return MapType(dict(zip(items[::2], items[1::2])))
+        return MapType(dict(batched(items, 2, strict=True)))
 
     def optional_index(self, tree: Node) -> Any:
         """Evaluate ``container[?key]``."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Collection, Iterable
+from itertools import pairwise
 from typing import NamedTuple
 
 from memqos.base.qos import QOSClass
@@ -116,7 +117,7 @@ class PodPath(NamedTuple):
 def find_pod(path: str) -> PodPath | None:
     """Return the outermost pod that contains a cgroup, or None. A pod can name its own cgroups."""
     names = path.split("/")
-    for depth, (parent, name) in enumerate(zip(["", *names], names), start=1):
+    for depth, (parent, name) in enumerate(pairwise(["", *names]), start=1):
         pod, *container = parse_stray_name(name) or (name,)
         if uid := pod_uid(pod):
             classes = (

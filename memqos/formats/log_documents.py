@@ -11,6 +11,7 @@ import json
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from itertools import pairwise
 from typing import NamedTuple, Union
 
 from memqos.formats.line_numbers import keep_only_newlines
@@ -98,7 +99,7 @@ def _find_json(text: str) -> Iterator[tuple[int, int, Decoded | Fragment]]:
     # error counts all lines that precede it, which would take quadratic time.
     boundaries = [match.end() for match in _UNINDENTED_START.finditer(text, offset)]
     boundaries.append(len(text))
-    for slice_start, slice_end in zip(boundaries, boundaries[1:]):
+    for slice_start, slice_end in pairwise(boundaries):
         for start, end, document in _decode_stream(text[slice_start:slice_end]):
             if has_record_or_object(document):  # Other JSON can be the end of a wrapped line.
                 yield slice_start + start, slice_start + end, Decoded(document)

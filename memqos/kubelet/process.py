@@ -12,6 +12,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import NamedTuple
 
 from memqos.base._util import parse_int
@@ -157,7 +158,7 @@ def _runs_kubelet(process: Process) -> bool:
 
 
 def _subcommand(words: Sequence[str]) -> str:
-    for previous, word in zip(words, words[1:]):
+    for previous, word in pairwise(words):
         is_flag_value = previous in ("-d", "--data-dir")  # k3s accepts it before the subcommand
         if not word.startswith("-") and not is_flag_value:
             return word

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from itertools import dropwhile, islice
+from itertools import dropwhile, islice, pairwise
 from typing import Any, NamedTuple
 
 from memqos.manifests.names import PLACEHOLDER
@@ -154,7 +154,8 @@ def _program_index(words: Sequence[str], programs: Collection[str]) -> int:
     """Return the position of the program in a command, after any assignments and wrappers."""
     names = [_program_name(word) for word in words]
     wrapper_arguments = 0
-    for index, (word, name, next_name) in enumerate(zip(words, names, [*names[1:], ""])):
+    for index, (name, next_name) in enumerate(pairwise([*names, ""])):
+        word = words[index]
         if word.startswith("-") or _ASSIGNMENT.match(word):
             continue
         # A script such as docker-entrypoint.sh usually runs its arguments.

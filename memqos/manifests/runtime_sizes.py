@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
-from itertools import chain
+from itertools import chain, pairwise
 from typing import Any, NamedTuple
 
 from memqos.base._util import parse_int
@@ -140,7 +140,7 @@ def _overrides_heap(words: Iterable[Word], runtime: Runtime) -> bool:
 def _sizes_in(words: Sequence[Word], runtime: Runtime) -> Iterator[RuntimeSize]:
     """Yield the sizes that a runtime rejects, and the heap that takes effect."""
     in_effect: dict[str, _Option] = {}
-    for word, following in zip(words, [*words[1:], Word("")]):
+    for word, following in pairwise([*words, Word("")]):
         if is_computed(word.text):
             in_effect.clear()
         elif match := runtime.size_option.fullmatch(word.text):

@@ -7,6 +7,7 @@ checked: the deployers that memqos has not followed, and the `ManifestSet.operat
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from itertools import batched
 
 from memqos.base.wording import counted, format_names, join_words
 from memqos.manifests.gitops import DEPLOYER_NAMES, HELM_RELEASE
@@ -94,6 +95,5 @@ def _operators_report(counts: Mapping[str, int], *, is_essential: bool) -> Repor
 
 def _format_counts(kinds: Mapping[str, int]) -> Iterator[tuple[str, int]]:
     entries = [f"{kind} ({count})" for kind, count in sorted(kinds.items())]
-    for start in range(0, len(entries), _KINDS_PER_NOTE):
-        listed = entries[start : start + _KINDS_PER_NOTE]
+    for listed in batched(entries, _KINDS_PER_NOTE, strict=False):
         yield ", ".join(listed), len(listed)

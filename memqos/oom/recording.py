@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from itertools import chain, islice
+from itertools import chain, islice, pairwise
 from typing import Any, NamedTuple
 
 from attrs import evolve, frozen
@@ -185,7 +185,7 @@ def _spacing_ns(samples: Sequence[Sample], interval_ns: int) -> int:
     """Return the median spacing of samples, or `interval_ns` if that is close to it."""
     gaps = sorted(
         min(gap, MAX_INT64)
-        for earlier, later in zip(samples, samples[1:])
+        for earlier, later in pairwise(samples)
         if not later.restarts and (gap := round((later.seconds - earlier.seconds) * 1e9)) > 0
     )
     if not gaps:

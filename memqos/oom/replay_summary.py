@@ -5,6 +5,7 @@ from __future__ import annotations
 import posixpath
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise
 
 from attrs import frozen
 
@@ -152,7 +153,7 @@ def _share_available(step: ReplayedSample) -> float | None:
 def _repeated_fires(fires: Sequence[ReplayedSample]) -> Iterator[Note]:
     """Note the fires that select a victim soon after an earlier kill, and so may be needless."""
     repeats: list[float] = []
-    for previous, step in zip(fires, fires[1:]):
+    for previous, step in pairwise(fires):
         if not 0 <= (step.seconds - previous.seconds) * 1e9 < _CACHE_REFILL_NS:
             continue
         if previous.victim is None or step.victim is None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import compress
+from itertools import compress, pairwise
 from operator import ne
 
 from memqos.formats.k0s_logs import K0S_HEADER
@@ -75,7 +75,7 @@ def startup_entries(run: Run, kinds: Iterable[Kind]) -> Iterator[int]:
 def _lines_around_restarts(run: Run, entries: Sequence[int]) -> list[int]:
     """Return the last line of each process, and the first of the next."""
     pids = run.values("klog_pid", entries)
-    restarts = compress(zip(entries, entries[1:]), map(ne, pids, pids[1:]))
+    restarts = compress(pairwise(entries), map(ne, pids, pids[1:]))
     return [index for pair in restarts for index in pair]
 
 

@@ -6,6 +6,7 @@ The loss at each boot can stay within the drift tolerance while the total exceed
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import pairwise
 
 from attrs import evolve
 
@@ -62,7 +63,7 @@ def cumulative_loss(totals: Sequence[int], image: KernelImage | None) -> int:
     peak = max(totals)
     last_peak = max(index for index, total in enumerate(totals) if total == peak)
     since_peak = totals[last_peak:]
-    steps = [before - after for before, after in zip(since_peak, since_peak[1:])]
+    steps = [before - after for before, after in pairwise(since_peak)]
     loss = sum(steps)
     is_gradual = loss - max(steps, default=0) > _NOISE_BYTES
     tolerance = (image.tolerance_bytes if image else None) or _FALLBACK_TOLERANCE_BYTES

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from itertools import batched
 
 from attrs import Factory, define
 
@@ -73,7 +74,6 @@ def list_paths(
     """
     names = sorted(paths)
     size = _NAMES_PER_NOTE if complete else len(names) or 1
-    for start in range(0, len(names), size):
-        part = names[start : start + size]
+    for part in batched(names, size, strict=False):
         skipped = (len(part), noun) if noun else None
         yield Note(f"{label}: {format_names(part, _NAMES_PER_NOTE)}", skipped=skipped)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from itertools import compress
+from itertools import compress, pairwise
 from typing import TYPE_CHECKING, NamedTuple
 
 from attrs import evolve
@@ -326,10 +326,10 @@ def _draw_clauses(axes: Axes, replay: _Replay) -> None:
 def _true_periods(times: Sequence[float], is_true: Sequence[bool]) -> list[tuple[float, float]]:
     """Return the start and the end of each period in which a clause was true."""
     # A sample lasts until the next one. The last has no duration, so its bar is only a line.
-    ends = [*times[1:], times[-1]]
+    spans = pairwise([*times, times[-1]])
     periods: list[tuple[float, float]] = []
     previous_end = None
-    for start, end in compress(zip(times, ends), is_true):
+    for start, end in compress(spans, is_true):
         if start == previous_end:
             previous_start, _ = periods.pop()
             periods.append((previous_start, end))

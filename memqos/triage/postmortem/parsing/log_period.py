@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from itertools import pairwise
 
 from memqos.formats.long_logs import ORDER_SAMPLE_SIZE
 from memqos.formats.timestamps import parse_timestamp
@@ -34,7 +35,7 @@ UPTIME = re.compile(r"[0-9]{1,9}\.[0-9]+")
 def is_newest_first(lines: Sequence[LogLine]) -> bool:
     """Detect a reversed log, such as the output of ``journalctl -r``."""
     times = list(dict.fromkeys(line.when for line in lines))[:ORDER_SAMPLE_SIZE]
-    steps = [step for pair in zip(times, times[1:]) if (step := seconds_between(*pair))]
+    steps = [step for pair in pairwise(times) if (step := seconds_between(*pair))]
     if len(steps) <= 2:  # The times are too few to show the order.
         return _kill_precedes_choice(lines)
     backward_steps = sum(step < 0 for step in steps)
