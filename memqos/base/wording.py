@@ -72,7 +72,9 @@ def intended_name(word: str, names: Iterable[str]) -> str | None:
     match = nearest(word, known)
     if match is None or "," in word:
         return None
-    parts = zip(word.split("."), match.split(".")) if "." in word else [(word, match)]
+    parts = (
+        zip(word.split("."), match.split("."), strict=False) if "." in word else [(word, match)]
+    )
     is_ending = [name for name in known if name.endswith(word)] == [match]
     return known[match] if is_ending or all(_is_typo(*pair) for pair in parts) else None
 

@@ -221,7 +221,7 @@ class Checker:
         return [self.check(receiver), *other_types]
 
     def _require_bools(self, operands: list[Node], types: list[Type]) -> None:
-        for operand, actual in zip(operands, types):
+        for operand, actual in zip(operands, types, strict=True):
             if actual not in (BOOL, DYN):
                 call = self._parsed.as_call(operand)
                 offset = call.offset if call else unwrap(operand).meta.start_pos

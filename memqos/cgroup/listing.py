@@ -50,7 +50,7 @@ def table_to_listing(text: str) -> str:
             columns = [_TALOSCTL_COLUMNS.get(name) for name in line.split()[1:]]
         elif row := re.match(_TALOSCTL_ROW, line):
             path[len(row[1]) // 4 :] = [row[2].replace("/", "_")]
-            for name, cell in zip(columns, re.split(r"\s{2,}", row[3])):
+            for name, cell in zip(columns, re.split(r"\s{2,}", row[3]), strict=False):
                 if name and (value := _parse_table_cell(cell)):
                     lines.append(f"{'/'.join(path)}/{name}:{value}")
     return "\n".join(lines)

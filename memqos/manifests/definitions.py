@@ -198,7 +198,7 @@ def nearest_to(source: str, by_file: Mapping[str, _T]) -> _T:
 
 def _shared_depth(first: str, second: str) -> int:
     """Return how many leading parts the paths of two files have in common."""
-    return sum(takewhile(bool, map(eq, first.split("/"), second.split("/"))))
+    return sum(takewhile(bool, map(eq, first.split("/"), second.split("/"), strict=False)))
 
 
 def _directory_of(file: str) -> _Directory:

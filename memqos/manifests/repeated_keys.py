@@ -32,7 +32,11 @@ def require_unique_fields(document: Document) -> None:
     versions = [str(value) for key, value in document.entries if key == "apiVersion"]
     groups = [version.rpartition("/")[0] for version in versions]
     # If only one of the two keys is repeated, any of the kinds can be in any of the groups.
-    types = zip(kinds, groups) if len(kinds) == len(groups) else product(kinds, groups or [""])
+    types = (
+        zip(kinds, groups, strict=True)
+        if len(kinds) == len(groups)
+        else product(kinds, groups or [""])
+    )
     if kinds and all(starmap(creates_no_pods, types)):
         return
     planned_paths = {id(mapping): path for path, mapping in _planned_mappings(document.data, "$")}

@@ -64,7 +64,7 @@ def _peaks(containers: Sequence[Container], lists: Sequence[ResourceList]) -> Re
         # Every resource is aggregated like memory.
         as_memory = tuple(
             evolve(container, requests=Resources(memory=amounts.get(name)))
-            for container, amounts in zip(containers, lists)
+            for container, amounts in zip(containers, lists, strict=True)
         )
         peaks[name] = largest_phase(as_memory, requests=True)
     return peaks

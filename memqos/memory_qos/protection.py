@@ -190,7 +190,7 @@ def protect(
         if siblings:
             mins = _distribute(siblings, parent, "min", parent_min, recursive=recursive)
             lows = _distribute(siblings, parent, "low", parent_low, recursive=recursive)
-            stack += reversed([*zip(siblings, mins, lows)])
+            stack += reversed([*zip(siblings, mins, lows, strict=True)])
     return tuple(results)
 
 
@@ -251,7 +251,9 @@ def _distribute(
     of its children.
     """
     settings = [getattr(cgroup, field) for cgroup in children]
-    claims = [min(setting, cgroup.usage) for setting, cgroup in zip(settings, children)]
+    claims = [
+        min(setting, cgroup.usage) for setting, cgroup in zip(settings, children, strict=True)
+    ]
     if parent is None:
         return [
             _Effective(
@@ -259,11 +261,11 @@ def _distribute(
                 cgroup.path if setting < cgroup.usage else None,
                 claim,
             )
-            for cgroup, setting, claim in zip(children, settings, claims)
+            for cgroup, setting, claim in zip(children, settings, claims, strict=True)
         ]
     claimed, pool = sum(claims), inherited.pages
     shares = []
-    for cgroup, claim in zip(children, claims):
+    for cgroup, claim in zip(children, claims, strict=True):
         usage, pages = cgroup.usage, claim
         limiter = cgroup.path if claim < usage else None
         if claimed > pool:

@@ -276,7 +276,7 @@ def _evaluate_with_own_wait(
 ) -> Iterator[tuple[ActionRecord, Cycle]]:
     """Evaluate a trigger at each action, using the time since it would itself last have fired."""
     since_ns = NEVER_NS
-    for previous, action in zip((None, *actions), actions):
+    for previous, action in zip((None, *actions), actions, strict=False):
         values = logged_values(action)
         elapsed_ns = _elapsed_ns(previous, action, values.get(SINCE_TRIGGER, 0))
         since_ns = min(since_ns + elapsed_ns, NEVER_NS)

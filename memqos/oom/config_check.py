@@ -132,7 +132,7 @@ def _is_too_new(source: str | bytes, **options: Any) -> bool:
 def _field_locations(names: Sequence[str], texts: Iterable[object]) -> dict[str | None, Location]:
     """Locate each field in the last input that sets it."""
     locations: dict[str | None, Location] = {None: Location(names[0])} if names else {}
-    for name, text in zip(names, texts):
+    for name, text in zip(names, texts, strict=False):
         data = text.encode("utf-8", "surrogatepass") if isinstance(text, str) else text
         if isinstance(data, bytes):
             for key, line in _field_lines(data).items():

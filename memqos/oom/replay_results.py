@@ -134,7 +134,7 @@ class ActionsResult:
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the OOMActions document. See `Report.failures` for `fail_on`."""
-        fields = {"actions": list(map(_action_fields, self.actions, self.cycles))}
+        fields = {"actions": list(map(_action_fields, self.actions, self.cycles, strict=True))}
         return document("OOMActions", self.report.to_dict(fail_on), fields)
 
 
@@ -174,7 +174,8 @@ def replay_actions(
     has_same_trigger = _is_same(current.trigger, proposed.trigger) and not proposed.ignored_field
     if has_same_trigger and not has_same_victims:
         raise InputError(NO_CANDIDATES)
-    results = list(zip(*(evaluate_actions(config.trigger, actions) for config in configs)))
+    by_config = [evaluate_actions(config.trigger, actions) for config in configs]
+    results = list(zip(*by_config, strict=True))
     errors = Counter(
         error for cycles in results for error in dict.fromkeys(cycle.error for cycle in cycles)
     )
@@ -206,7 +207,7 @@ def _config_report(configs: Sequence[OOMConfig]) -> Report:
     field = configs[1].ignored_field if len(configs) > 1 else None
     ignored = [single_expression_note(field)] if field else []
     report = Report(notes=[note for note in shared if note not in ignored])
-    for prefix, config in zip(prefixes, configs):
+    for prefix, config in zip(prefixes, configs, strict=False):
         own = (note for note in config.notes if note not in (*shared, *ignored))
         notes = (evolve(note, message=prefix + note.message) for note in own)
         report += Report(findings=lint_variables(config), notes=notes)

@@ -46,7 +46,9 @@ def with_doubts(
         *_namespace_doubts([pod for pod in pods if pod.pod in without_namespace], protected),
     ]
     advice = f"protect each workload by its exact name, or {_USE_POD_LIST}"
-    if reasons := {pod.reason for pod, written in zip(pods, result.pods) if pod != written}:
+    if reasons := {
+        pod.reason for pod, written in zip(pods, result.pods, strict=True) if pod != written
+    }:
         doubts.append(min(reasons))  # One example is enough: each such pod is listed as unknown.
         advice = _USE_POD_LIST  # An exact name would be just as doubtful.
     if not doubts:

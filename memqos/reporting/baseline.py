@@ -81,7 +81,8 @@ def baseline_document(
         elif entry_for(finding) in listed or not _is_listed_with_file(finding, kept):
             entries.add(entry_for(finding))
     items = [
-        {name: value for name, value in zip(_NAMES, entry) if value} for entry in sorted(entries)
+        {name: value for name, value in zip(_NAMES, entry, strict=True) if value}
+        for entry in sorted(entries)
     ]
     return document(_KIND, {"findings": items})
 

@@ -144,7 +144,7 @@ class FindingFormatter:
         )
         # All show their steps or none does, so that a workload never seems to need no edit.
         shows_steps = any(fix.steps != first_fix.steps for fix in other_fixes)
-        for entry, fix in zip(others, other_fixes):
+        for entry, fix in zip(others, other_fixes, strict=True):
             differences = []
             if entry.finding.message != first.finding.message:
                 differences.append(entry.message)

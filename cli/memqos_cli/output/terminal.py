@@ -182,13 +182,13 @@ def table(
 ) -> str:
     """Format a table in kubectl's style. `align_right` has the indexes of numeric columns."""
     lines = [tuple(header), *(tuple(printable(cell) for cell in row) for row in rows)]
-    widths = [max(map(len, column)) for column in zip(*lines)]
+    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     spare_per_gap = (WIDTH - sum(widths)) // max(len(widths) - 1, 1)
     gap = "  " if spare_per_gap == 2 else "   "  # Narrow the gaps only if that makes it fit.
     return "".join(
         gap.join(
             cell.rjust(width) if column in align_right else cell.ljust(width)
-            for column, (cell, width) in enumerate(zip(line, widths))
+            for column, (cell, width) in enumerate(zip(line, widths, strict=True))
         ).rstrip()
         + "\n"
         for line in lines

@@ -224,7 +224,7 @@ def _elements(
         errors.add(value, "an array", path)
         # Go leaves the array unchanged. Decoding null into each element has the same effect.
         return [(None, old) for old in current] if current is not None else None
-    return zip(cast("list[Value]", value), chain(current or (), repeat(empty)))
+    return zip(cast("list[Value]", value), chain(current or (), repeat(empty)), strict=False)
 
 
 def _integers(

@@ -75,7 +75,7 @@ def startup_entries(run: Run, kinds: Iterable[Kind]) -> Iterator[int]:
 def _lines_around_restarts(run: Run, entries: Sequence[int]) -> list[int]:
     """Return the last line of each process, and the first of the next."""
     pids = run.values("klog_pid", entries)
-    restarts = compress(pairwise(entries), map(ne, pids, pids[1:]))
+    restarts = compress(pairwise(entries), map(ne, pids, pids[1:], strict=False))
     return [index for pair in restarts for index in pair]
 
 

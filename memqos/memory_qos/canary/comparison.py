@@ -275,7 +275,7 @@ def _compare(
 def _classify(earlier: ContainerRates, current: ContainerRates) -> Trend:
     differences = [
         new - old
-        for old, new in zip(earlier.event_rates, current.event_rates)
+        for old, new in zip(earlier.event_rates, current.event_rates, strict=True)
         if old is not None and new is not None and _differ(old, new)
     ]
     if earlier.stall_percent is not None and current.stall_percent is not None:

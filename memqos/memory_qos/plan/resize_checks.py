@@ -56,7 +56,7 @@ def _memory_changes(pod: Pod, resize: Resize) -> Iterator[str]:
         ("pod-level request", pod.requests or NO_RESOURCES, resize.requests or NO_RESOURCES),
         ("pod-level limit", pod.limits or NO_RESOURCES, resize.limits or NO_RESOURCES),
     ]
-    for current, desired in zip(pod.containers, resize.containers):
+    for current, desired in zip(pod.containers, resize.containers, strict=False):
         pairs.append((f"request of container {current.name}", current.requests, desired.requests))
         pairs.append((f"limit of container {current.name}", current.limits, desired.limits))
     for name, old, new in pairs:

@@ -39,6 +39,6 @@ def is_ignored(patterns: Iterable[str], path: str, is_directory: bool) -> bool:
         rule = pattern.removesuffix("/")
         names = path.split("/") if "/" in rule else path.split("/")[-1:]
         globs = rule.removeprefix("/").split("/")
-        if len(names) == len(globs) and all(map(fnmatchcase, names, globs)):
+        if len(names) == len(globs) and all(map(fnmatchcase, names, globs, strict=True)):
             return path != HELMIGNORE
     return False

@@ -163,7 +163,7 @@ class RepositoryFiles:
                 self.facts.require(questions)
                 found = [
                     posixpath.join(parent, name)
-                    for parent, question in zip(found, questions)
+                    for parent, question in zip(found, questions, strict=True)
                     for name in self.facts[question]
                     if fnmatchcase(name, glob) and not name.startswith(".")
                 ]

@@ -141,7 +141,7 @@ def _directories(entries: list[Any], files: RepositoryFiles) -> list[str]:
 
 def _matches(directory: str, pattern: str) -> bool:
     names, globs = directory.split("/"), pattern.split("/")
-    return len(names) == len(globs) and all(map(fnmatchcase, names, globs))
+    return len(names) == len(globs) and all(map(fnmatchcase, names, globs, strict=True))
 
 
 def _directory_element(directory: str, *, is_go: bool) -> dict[str, str]:

@@ -112,9 +112,10 @@ def _folders_of_set(
         stated, others = generate(spec, files)
     except InputError:  # `_read_application_set` reports it.
         return []
+    by_application = for_each(partial(_folders_of, files), stated)
     folders = [
         evolve(folder, element=text_at(application, "metadata", "name"))
-        for application, each in zip(stated, for_each(partial(_folders_of, files), stated))
+        for application, each in zip(stated, by_application, strict=True)
         for folder in each
     ]
     if others is not None and not finds_no_directory(spec, files):

@@ -106,7 +106,7 @@ def value_layers(item: Declaration, holders: Sequence[Declaration | None]) -> It
     """Yield the layers, given the holder for each item of ``valuesFrom``."""
     inline = _inline_values(item)
     parameters = []
-    for entry, holder in zip(list_at(item.body, "spec", "valuesFrom"), holders):
+    for entry, holder in zip(list_at(item.body, "spec", "valuesFrom"), holders, strict=True):
         text = _text_without_variables(entry, holder)
         if target_path := text_at(entry, "targetPath"):
             if text is not None or lookup(entry, "optional") is not True:

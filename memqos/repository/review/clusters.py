@@ -24,7 +24,7 @@ def equal_targets(
     families = [target.provenance.route.family for target in targets]
     shared = {family for family, count in Counter(families).items() if family and count > 1}
     groups: dict[object, list[Target]] = {}
-    for target, family in zip(targets, families):
+    for target, family in zip(targets, families, strict=True):
         key = (family, _result(target, manifests[target.name])) if family in shared else target
         groups.setdefault(key, []).append(target)
     return list(groups.values())

@@ -87,7 +87,7 @@ def plan_probes(variants: Variants, inventory: Inventory, facts: Facts) -> list[
             unread_blocks(given, contents),
             GivenValues(given, target.values_place, (), target),
         )
-        for (target, chart), given in zip(variants, values)
+        for (target, chart), given in zip(variants, values, strict=True)
     ]
     if not first.remote:  # The defaults of a remote chart are not the user's.
         place = Whereabouts("", [inventory.name_of(first.path_of("values.yaml"))])

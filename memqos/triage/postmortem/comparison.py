@@ -70,7 +70,7 @@ def split_by_change(
     comparison = _Comparison(analysis.events, node, age_of, recent_seconds)
     for group in join_series(analysis.groups, comparison.series):
         parts = defaultdict(list)
-        for kill, change in zip(group.events, comparison.judge(group)):
+        for kill, change in zip(group.events, comparison.judge(group), strict=True):
             workload = _workload_of_deleted_pod(kill, change)
             parts[change, workload].append(evolve(kill, workload=workload) if workload else kill)
         for (change, _), kills in parts.items():
@@ -213,7 +213,7 @@ def _reconsider_gone_pods(
     group: KillGroup, changes: list[ChangeSinceKill | None], all_series: Mapping[SeriesKey, Series]
 ) -> list[ChangeSinceKill | None]:
     """Withdraw `POD_GONE` from the changes of a group if its problem lives on in newer pods."""
-    judged = list(zip(group.events, changes))
+    judged = list(zip(group.events, changes, strict=True))
     for kill, change in reversed(judged):
         if change is POD_GONE and (series := series_of(kill, all_series)):
             # The pod that still exists, and so has no change, is part of the series too.

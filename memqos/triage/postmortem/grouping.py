@@ -78,7 +78,7 @@ def group_kills(
             kills[index] = _mark_as_leak(explained[index], earlier_stages[-1])
 
     by_key = defaultdict(list)
-    for key, kill in zip(keys, kills):
+    for key, kill in zip(keys, kills, strict=True):
         by_key[key].append(kill)
     groups = [
         group_events(events, source)
@@ -155,14 +155,14 @@ def _split_by_edit(kills: Sequence[KillExplanation]) -> Iterable[list[KillExplan
     edits = [_edited_limit(kill) for kill in kills]
     processes = [kill.event.victim.name if kill.event.victim else "" for kill in kills]
     latest_in_pod, latest_of_process, latest = {}, {}, None
-    for kill, process, edit in zip(kills, processes, edits):
+    for kill, process, edit in zip(kills, processes, edits, strict=True):
         if edit:
             latest_in_pod[kill.pod, process] = edit
             latest_of_process[process] = edit
             latest = edit
 
     parts = defaultdict(list)
-    for kill, process, edit in zip(kills, processes, edits):
+    for kill, process, edit in zip(kills, processes, edits, strict=True):
         likely = latest_in_pod.get((kill.pod, process)) or latest_of_process.get(process) or latest
         parts[edit or likely].append(kill)
     return parts.values()

@@ -67,7 +67,7 @@ def _container_table(containers: Sequence[ContainerComparison]) -> str:
     )
     return header + "".join(
         f"{_name(item)}: {item.change}\n{earlier}{current}"
-        for item, earlier, current in zip(ordered, lines[::2], lines[1::2])
+        for item, earlier, current in zip(ordered, lines[::2], lines[1::2], strict=True)
     )
 
 

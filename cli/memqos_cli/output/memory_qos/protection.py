@@ -55,7 +55,7 @@ def _table(cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayNa
             )
         )
     header, *lines = table(_HEADER, rows, align_right=range(1, len(_HEADER))).splitlines()
-    return "\n".join([header, *map(_highlight, lines, cgroups), _LEGEND])
+    return "\n".join([header, *map(_highlight, lines, cgroups, strict=True), _LEGEND])
 
 
 def _highlight(line: str, item: EffectiveProtection) -> str:

@@ -74,7 +74,7 @@ def _draw(
     axes.grid(visible=True, axis="x")
     axes.grid(visible=False, axis="y")
     handles, labels = axes.get_legend_handles_labels()
-    legend = dict(zip(labels, handles))
+    legend = dict(zip(labels, handles, strict=True))
     figure.legend(
         legend.values(),
         legend,

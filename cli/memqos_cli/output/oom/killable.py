@@ -76,7 +76,7 @@ def _table(rows: Sequence[Sequence[KillablePod]], *, is_wide: bool) -> str:
     pods = [row[0] for row in rows]
     names = [
         group_name(pod.pod if is_wide else pod.name, pod.workload, len(row))
-        for pod, row in zip(pods, rows)
+        for pod, row in zip(pods, rows, strict=True)
     ]
     columns = {"POD": names}
     if any(pod.node for row in rows for pod in row):
@@ -89,7 +89,7 @@ def _table(rows: Sequence[Sequence[KillablePod]], *, is_wide: bool) -> str:
     columns["KILL ORDER"] = [_order_label(pod) for pod in pods]
     if is_wide:
         columns["REASON"] = [pod.reason for pod in pods]
-    return table(list(columns), zip(*columns.values()))
+    return table(list(columns), zip(*columns.values(), strict=True))
 
 
 def _node_label(pods: Sequence[KillablePod]) -> str:

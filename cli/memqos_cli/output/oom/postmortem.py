@@ -201,7 +201,7 @@ def _group_table(groups: Sequence[KillGroup]) -> str:
             first.text(with_day=not shared_day),
             last.text(with_day=not shared_day),
         )
-        for group, first, last in zip(groups, first_times, last_times)
+        for group, first, last in zip(groups, first_times, last_times, strict=True)
     ]
     text = table(("VICTIM", "COUNT", "CAUSE", first_title, "LAST"), rows, align_right=(1,))
     if uptimes := [last.time for last in last_times if _UPTIME.fullmatch(last.time)]:

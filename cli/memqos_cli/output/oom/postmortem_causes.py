@@ -67,7 +67,7 @@ def cause_texts(groups: Sequence[KillGroup], log_name: str, *, verbose: bool) ->
     problems = [_Problem(group) for group in ranked] if verbose else _main_problems(ranked)
     texts = [
         _problem_text(problem, fix_text, log_name)
-        for problem, fix_text in zip(problems, _fix_texts(problems))
+        for problem, fix_text in zip(problems, _fix_texts(problems), strict=True)
     ]
     shown_groups = sum(1 + len(problem.other_groups) for problem in problems)
     if hidden := len(groups) - shown_groups:
@@ -139,7 +139,7 @@ def _new_sentences(message: str, *, shown: str) -> str:
 def further_causes(group: KillGroup) -> Iterator[Finding]:
     """Yield the causes of a group other than the main one, with the group as their subject."""
     subject = _group_name(group) if _has_victim(group) else None
-    for finding, cause in zip(group.findings[1:], group.example.diagnoses[1:]):
+    for finding, cause in zip(group.findings[1:], group.example.diagnoses[1:], strict=True):
         message = _labeled_message(group.example, cause)
         yield evolve(
             finding, display_name=subject, pod=None, container=None, path=None, message=message

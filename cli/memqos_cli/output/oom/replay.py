@@ -75,7 +75,7 @@ def replay_screen(
     )
     bodies = (
         title + _replay_section(replay, pod_names, is_wide=is_wide)
-        for title, replay in zip(titles, replays)
+        for title, replay in zip(titles, replays, strict=True)
     )
     # If the recording was cut off, a trigger that never fired may have fired in the lost part, so
     # the report says "Not checked". If every trigger fired, the cut is only a note, shown here.
@@ -223,7 +223,10 @@ def actions_screen(
     With `is_detailed`, also show the clauses and variables of each trigger for each entry.
     """
     actions, results = result.actions, result.cycles
-    details = (_action_text(action, cycles, pod_names) for action, cycles in zip(actions, results))
+    details = (
+        _action_text(action, cycles, pod_names)
+        for action, cycles in zip(actions, results, strict=True)
+    )
     titles = ("CURRENT FIRES", "PROPOSED FIRES") if len(result.configs) > 1 else ("WOULD FIRE",)
     totals = _action_table(result, pod_names, titles)
     notes = _notes(result.report)
@@ -293,7 +296,7 @@ def _count_fires(results: Sequence[Sequence[Cycle]]) -> list[str]:
         "-"
         if all(cycle.error for cycle in cycles)
         else str(sum(cycle.outcome is CycleOutcome.FIRE for cycle in cycles))
-        for cycles in zip(*results)
+        for cycles in zip(*results, strict=True)
     ]
 
 
@@ -302,7 +305,7 @@ def _action_table(
 ) -> str:
     """Count the actions by node and victim. `titles` has a column name for each configuration."""
     groups: dict[tuple[str, str], list[Sequence[Cycle]]] = defaultdict(list)
-    for action, cycles in zip(result.actions, result.cycles):
+    for action, cycles in zip(result.actions, result.cycles, strict=True):
         victim = _victim_name(action, pod_names)
         if action.outcome == ActionOutcome.NONE:
             victim = "no eligible pod"
@@ -347,7 +350,7 @@ def _action_text(
         f"Action {action.id}{node}: {outcome}, score {score_label(action.score)}", hanging=4
     )
     titles = ("current trigger", "proposed trigger") if len(cycles) > 1 else ("trigger",)
-    for title, cycle in zip(titles, cycles):
+    for title, cycle in zip(titles, cycles, strict=True):
         error = "" if cycle.error is None else f" ({cycle.error})"
         text += paragraph(
             f"In the replay, the {title} {_TRIGGER_RESULTS[cycle.outcome]}{error}.", 2

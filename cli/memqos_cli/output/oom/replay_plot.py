@@ -128,7 +128,9 @@ def _use_wall_clock(samples: list[ReplayedSample]) -> list[ReplayedSample]:
     if len(times) < len(samples):
         return [evolve(sample, time=None) for sample in samples]
     offset = samples[0].seconds - times[0]
-    return [evolve(sample, seconds=offset + time) for sample, time in zip(samples, times)]
+    return [
+        evolve(sample, seconds=offset + time) for sample, time in zip(samples, times, strict=True)
+    ]
 
 
 def _title(replays: Sequence[_Replay]) -> str:
@@ -251,7 +253,7 @@ def _add_panels(
     caption_height = _CAPTION_LINE_HEIGHT * caption_lines
     figure.set_size_inches(_FIGURE_WIDTH, sum(inches) + _MARGINS_HEIGHT + caption_height)
     figure.subplots(len(inches), 1, sharex=True, height_ratios=inches)
-    panels = dict(zip(heights, figure.axes))
+    panels = dict(zip(heights, figure.axes, strict=True))
     for label, axes in panels.items():
         axes.set_ylabel(label)
     return panels

@@ -34,7 +34,7 @@ _PIECE_OF_SETTING: Final = r"""(?sx)
       | (?P<unknown>.?)
     ) | .
 """
-_ESCAPED_LETTERS: Final = dict(zip("abfnrstv", "\a\b\f\n\r \t\v"))
+_ESCAPED_LETTERS: Final = dict(zip("abfnrstv", "\a\b\f\n\r \t\v", strict=True))
 
 
 class Line(NamedTuple):

@@ -278,7 +278,7 @@ def _parse_task(pid: str, row: str, columns: list[str]) -> Task | None:
     *cells, name = row.split(maxsplit=len(columns))
     if not cells or len(cells) != len(columns) or not all(map(patterns.INTEGER.fullmatch, cells)):
         return None
-    values = dict(zip(columns, map(parse_int, cells)))
+    values = dict(zip(columns, map(parse_int, cells), strict=True))
     return Task(
         pid=parse_int(pid),
         name=name,

@@ -237,12 +237,12 @@ def _likeliest_first(ends: Sequence[OOMEvent]) -> Iterator[tuple[OOMEvent, objec
     A shortage can have several victims.
     """
     for labels in (
-        *zip(*map(likely_programs, ends)),
+        *zip(*map(likely_programs, ends), strict=True),
         [_ANY_VICTIM] * len(ends),
         [_POSSIBLE_GROUP_MEMBER] * len(ends),
     ):
         for offset in nearest_first(SAME_SHORTAGE_SECONDS):
-            for end, label in zip(ends, labels):
+            for end, label in zip(ends, labels, strict=True):
                 yield end, label, offset
 
 
