@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Mapping
 from importlib import import_module
-from typing import Any, TypeVar
+from typing import Any
 
 from memqos.errors import InputError
-
-
-_T = TypeVar("_T")
 
 
 def load_on_demand(
@@ -47,9 +44,9 @@ def parse_int(text: str | bytes, base: int = 10) -> int:
     return int(text, base)
 
 
-def group_by(items: Iterable[_T], key: Callable[[_T], Hashable]) -> list[list[_T]]:
+def group_by[T](items: Iterable[T], key: Callable[[T], Hashable]) -> list[list[T]]:
     """Return the groups of items with equal keys, in the order of their first items."""
-    groups: dict[Hashable, list[_T]] = {}
+    groups: dict[Hashable, list[T]] = {}
     for item in items:
         groups.setdefault(key(item), []).append(item)
     return list(groups.values())

@@ -6,7 +6,6 @@ Each function raises TypeError or InputError.
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import TypeVar
 
 from memqos.base.arguments import plain_scalar, require_type, require_unsigned
 from memqos.base.qos import ALPHA_FACTOR, GATED_POLICIES, ReservationPolicy
@@ -19,9 +18,6 @@ from memqos.base.versions import (
     parse_version_argument,
 )
 from memqos.errors import InputError
-
-
-_Choice = TypeVar("_Choice", bound=StrEnum)
 
 
 def validate_unsigned(value: object, name: str) -> int:
@@ -41,7 +37,7 @@ def validate_version(version: str | int | None) -> int:
     return minor_version
 
 
-def validate_choice(choices: type[_Choice], value: str, name: str) -> _Choice:
+def validate_choice[Choice: StrEnum](choices: type[Choice], value: str, name: str) -> Choice:
     """Return the member of `choices` that the argument called `name` selects."""
     require_type(value, str, name)
     try:

@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache
 from itertools import takewhile
 from operator import eq
-from typing import TypeVar
 
 from attrs import evolve
 
@@ -22,7 +21,6 @@ from memqos.manifests.policies import Policy
 from memqos.manifests.workload import Workload
 
 
-_T = TypeVar("_T")
 #: The parts of a directory's path, such as ``("apps", "prod")``.
 _Directory = tuple[str, ...]
 
@@ -187,7 +185,7 @@ def without_distant_policies(
     return results
 
 
-def nearest_to(source: str, by_file: Mapping[str, _T]) -> _T:
+def nearest_to[T](source: str, by_file: Mapping[str, T]) -> T:
     """Return the definition that is closest to a file. Among equally close ones, the last wins.
 
     With one directory per environment, this is the definition for the file's environment.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
@@ -14,7 +14,7 @@ from memqos.errors import MemqosError
 from memqos.reporting.report import Report
 from memqos.reporting.rules import RuleGroup, Severity
 from memqos.reporting.serialize import document
-from memqos_cli.options.common import VERBOSE, Command, option_group, output_option
+from memqos_cli.options.common import VERBOSE, Decorator, option_group, output_option
 from memqos_cli.options.defaults import add_preset_selectors
 from memqos_cli.options.source import find_source
 from memqos_cli.options.wrong_files import FileCommand
@@ -26,7 +26,7 @@ from memqos_cli.output.report import write_report
 ARGUMENTS = "memqos.arguments"
 
 
-def report_options(groups: Sequence[RuleGroup], *formats: str) -> Callable[[Command], Command]:
+def report_options(groups: Sequence[RuleGroup], *formats: str) -> Decorator:
     """Create ``--fail-on`` and ``-o``, which the command receives as one `Output`, ``output``.
 
     Args:
@@ -48,7 +48,7 @@ def report_options(groups: Sequence[RuleGroup], *formats: str) -> Callable[[Comm
     return option_group("output", _output, {"fail_on": fail_on, "output": output_option(*formats)})
 
 
-def answer_options(*formats: str) -> Callable[[Command], Command]:
+def answer_options(*formats: str) -> Decorator:
     """Like `report_options`, but without ``--fail-on``, for a command that answers a question."""
     return option_group("output", _output, {"output": output_option(*formats)})
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 from attrs import evolve, frozen
@@ -31,9 +31,6 @@ from memqos_cli.output.model import Output
 from memqos_cli.output.terminal import note
 
 
-_R = TypeVar("_R", bound=Result)
-
-
 @frozen(kw_only=True)
 class SuppressionOptions:
     """The values of the suppression options."""
@@ -47,16 +44,16 @@ class SuppressionOptions:
         if self.write_baseline is not None:
             _require_replaceable(self.write_baseline)
 
-    def accept(
+    def accept[R: Result](
         self,
-        result: _R,
+        result: R,
         suppressions: Suppressions,
-        check: Callable[[Suppressions], _R],
+        check: Callable[[Suppressions], R],
         fail_on: Collection[str],
         *,
         find_unchecked: Callable[[Baseline], Iterable[BaselineEntry]],
         piped_subjects: Collection[str] = (),
-    ) -> tuple[_R, dict[str, Any] | None]:
+    ) -> tuple[R, dict[str, Any] | None]:
         """Return the result to print, and the new baseline to `save`, if there is one.
 
         With --write-baseline, the check runs again to verify that it passes with that baseline.

@@ -14,7 +14,6 @@ import termios
 from collections.abc import Iterable, Iterator, Sized
 from contextlib import contextmanager, suppress
 from time import monotonic
-from typing import TypeVar
 
 
 DELAY_SECONDS = 1.0
@@ -22,8 +21,6 @@ _REFRESH_SECONDS = 0.2
 _BAR_WIDTH = 20
 _DEFAULT_LABEL = "Working"
 _ERASE_LINE = "\r\x1b[K"
-
-_Item = TypeVar("_Item")
 
 
 class _Bar:
@@ -116,14 +113,14 @@ def start_stage(label: str, total: int | None = None, *, waits: bool = False) ->
         _bar.schedule(timer)
 
 
-def progress(
-    items: Iterable[_Item],
+def progress[Item](
+    items: Iterable[Item],
     label: str,
     length: int | None = None,
     *,
     waits: bool = True,
     immediately: bool = False,
-) -> Iterator[_Item]:
+) -> Iterator[Item]:
     """Yield the items, and advance the progress bar for each one.
 
     Args:

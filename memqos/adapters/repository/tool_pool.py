@@ -7,7 +7,6 @@ from collections import deque
 from collections.abc import Callable, Collection, Generator
 from itertools import islice
 from threading import Event
-from typing import TypeVar
 
 from memqos.adapters.repository.tools import POLL_SECONDS
 
@@ -16,13 +15,10 @@ _MAX_PARALLEL_TOOLS = 8
 # The tools can be faster than the caller, and each waiting result can be megabytes of output.
 _WAITING_JOBS_PER_TOOL = 4
 
-_Item = TypeVar("_Item")
-_Result = TypeVar("_Result")
 
-
-def in_parallel(
-    job: Callable[[_Item, Event], _Result], items: Collection[_Item], tools: int | None = None
-) -> Generator[tuple[_Item, Callable[[], _Result]], None, None]:
+def in_parallel[Item, Result](
+    job: Callable[[Item, Event], Result], items: Collection[Item], tools: int | None = None
+) -> Generator[tuple[Item, Callable[[], Result]]]:
     """Yield each item with a function that returns the result of its job, or raises its error.
 
     Closing the generator sets the event that the jobs get, and waits until they have stopped. By

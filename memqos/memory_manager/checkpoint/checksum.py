@@ -7,7 +7,7 @@ Source: kubelet's checkpointmanager package and go-spew 1.1.1.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from memqos.memory_manager.state import Block, CheckpointContent, MemoryTable, NUMANodeState
 
@@ -16,9 +16,6 @@ from memqos.memory_manager.state import Block, CheckpointContent, MemoryTable, N
 STRUCT_NAME = "MemoryManagerCheckpoint"
 #: The name that 1.36 accepts without PodLevelResourceManagers. Newer kubelets reject it.
 STRUCT_NAME_V1 = "MemoryManagerCheckpointV1"
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
 def fnv1a_32(data: bytes, value: int = 2166136261) -> int:
@@ -78,7 +75,7 @@ def dump(content: CheckpointContent, struct_name: str = STRUCT_NAME) -> Dump:
 # Assignments contain no pointers, so only their struct fields are printed with a type.
 
 
-def _map(values: Mapping[str, V] | None, write: Callable[[V], str]) -> str:
+def _map[V](values: Mapping[str, V] | None, write: Callable[[V], str]) -> str:
     if values is None:
         return "<nil>"
     # Go sorts by UTF-8 bytes, which matches Python's order of code points.
@@ -129,7 +126,7 @@ class _Writer:
         self.open(type_name)
         self.parts.append(str(value))
 
-    def mapping(
+    def mapping[K, V](
         self, type_name: str, values: Mapping[K, V] | None, write: Callable[[V], None]
     ) -> None:
         self.open(type_name)
@@ -143,7 +140,7 @@ class _Writer:
             write(values[key])
         self.text("]")
 
-    def pointer(self, value: V | None, write: Callable[[V], None]) -> None:
+    def pointer[V](self, value: V | None, write: Callable[[V], None]) -> None:
         if value is None:
             self.text("<nil>")
         else:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from itertools import chain, repeat
-from typing import NamedTuple, Optional, TypeVar, cast
+from typing import NamedTuple, Optional, cast
 
 from memqos.formats.gojson import Object, TypeErrors, Value
 from memqos.memory_manager.state import (
@@ -207,10 +207,7 @@ def _pod_entries(
     return entries
 
 
-T = TypeVar("T")
-
-
-def _elements(
+def _elements[T](
     errors: TypeErrors, value: Value, current: tuple[T, ...] | None, empty: T, path: str
 ) -> Iterable[tuple[Value, T]] | None:
     """Pair each item of a JSON array with the value already decoded at the same index.

@@ -6,7 +6,6 @@ The JSON is compact. Struct fields are in declaration order, and map keys are so
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TypeVar
 
 from memqos.formats.gojson import quote
 from memqos.memory_manager.checkpoint.checksum import content_checksums, data_checksum
@@ -19,10 +18,6 @@ from memqos.memory_manager.state import (
     NUMANodeState,
     PodAssignments,
 )
-
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
 def encode_v1(content: CheckpointContent) -> str:
@@ -103,7 +98,7 @@ def _pod_entries(entries: PodAssignments | None) -> str:
     return f',"podEntries":{text}'
 
 
-def _mapping(values: Mapping[K, V] | None, write: Callable[[V], str]) -> str:
+def _mapping[K, V](values: Mapping[K, V] | None, write: Callable[[V], str]) -> str:
     if values is None:
         return "null"
     named = sorted((str(key), value) for key, value in values.items())

@@ -17,7 +17,7 @@ import re
 from collections import Counter
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, NamedTuple, Optional, TypeVar
+from typing import Any, NamedTuple
 
 from memqos.base._util import parse_int
 from memqos.formats.fields import lookup, strings_in
@@ -44,9 +44,8 @@ _CHECKSUM = rb"[0-9a-f]{32,}"
 # The words of "args: [a,b]" are "args:", "a" and "b". A random password in Base64 stays one word.
 _WORD = rb"""[^\s,"'\[\]{}]+"""
 
-_Result = TypeVar("_Result")
 #: Yields values, and is sent Helm's output for them, or None if the chart rejects them.
-Probe = Generator[Mapping[str, Any], Optional[bytes], _Result]
+type Probe[Result] = Generator[Mapping[str, Any], bytes | None, Result]
 
 
 class UnreadBlock(NamedTuple):

@@ -11,7 +11,7 @@ import posixpath
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from fnmatch import fnmatchcase
 from functools import cached_property
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from attrs import frozen
 
@@ -21,11 +21,7 @@ from memqos.manifests.tracing.written_text import LineSearch
 from memqos.reporting.findings import Location
 
 
-_Answer = TypeVar("_Answer")
-_Item = TypeVar("_Item")
-
-
-class Question(Generic[_Answer]):
+class Question[Answer]:
     """Something that only an adapter can find out."""
 
 
@@ -43,10 +39,10 @@ class Facts:
 
     answers: Mapping[Question[Any], object]
 
-    def __getitem__(self, question: Question[_Answer]) -> _Answer:
+    def __getitem__[Answer](self, question: Question[Answer]) -> Answer:
         """Return one answer, or raise `MissingFactsError`."""
         self.require([question])
-        return cast("_Answer", self.answers[question])
+        return cast("Answer", self.answers[question])
 
     def require(self, questions: Iterable[Question[Any]]) -> None:
         """Ask several questions at once, so that a long rule is called again only once."""
@@ -54,7 +50,7 @@ class Facts:
             raise MissingFactsError(missing)
 
 
-def for_each(rule: Callable[[_Item], _Answer], items: Iterable[_Item]) -> list[_Answer]:
+def for_each[Answer, Item](rule: Callable[[Item], Answer], items: Iterable[Item]) -> list[Answer]:
     """Apply a rule to each item, and ask at once for all the facts that they lack."""
     results, questions = [], []
     for item in items:

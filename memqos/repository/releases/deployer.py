@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from memqos.repository.files.facts import RepositoryFiles
 from memqos.repository.releases.model import Declaration, Folder, Mistakes, Release
@@ -15,8 +15,7 @@ from memqos.repository.releases.references import References
 ReadRelease = Callable[[Mistakes], Release]
 
 
-_Result = TypeVar("_Result")
-_Reader = Callable[[Declaration, References, RepositoryFiles], Sequence[_Result]]
+type _Reader[Result] = Callable[[Declaration, References, RepositoryFiles], Sequence[Result]]
 
 
 class Deployer(NamedTuple):

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
@@ -18,7 +18,6 @@ from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
 MIN_SERIES_PODS = 3
 # A series is over after this multiple of its longest gap.
 _QUIET_GAPS = 3
-_Kill = TypeVar("_Kill", bound=Incident)
 
 
 class SeriesKey(NamedTuple):
@@ -42,8 +41,8 @@ class Series(NamedTuple):
     quiet_seconds: float
 
 
-def find_series(
-    kills: Iterable[_Kill], age_of: Callable[[_Kill], float | None], max_seconds: float
+def find_series[Kill: Incident](
+    kills: Iterable[Kill], age_of: Callable[[Kill], float | None], max_seconds: float
 ) -> dict[SeriesKey, Series]:
     """Return the series that are not over yet.
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TypeVar
 
 from memqos.base._util import group_by
 from memqos.base.subjects import Subject
@@ -29,7 +28,6 @@ from memqos_cli.output.screen import paragraph
 from memqos_cli.output.terminal import table
 
 
-_Row = TypeVar("_Row", bound="ContainerRoom | ContainerMin")
 _OVERLAYS_PER_ROW = 2
 # The event that applies a value with every runtime. The tables of -v also name a resize.
 _APPLIES = {
@@ -121,10 +119,10 @@ def largest_min_text(plan: Plan, workloads: Mapping[str, str]) -> str:
     return title + table(("WORKLOAD", "CONTAINER", "MIN"), rows, align_right=[2])
 
 
-def _summary_rows(
+def _summary_rows[Row: ContainerRoom | ContainerMin](
     plan: Plan,
-    containers: Sequence[_Row],
-    sizes: Callable[[_Row], tuple[int | None, ...]],
+    containers: Sequence[Row],
+    sizes: Callable[[Row], tuple[int | None, ...]],
     workloads: Mapping[str, str],
 ) -> list[tuple[str, ...]]:
     """Return the first rows, with replicas grouped. An ambiguous workload keeps its full name."""
