@@ -41,7 +41,7 @@ SERVED_TYPES = {
 KUBELET_TYPES = ("KubeletConfiguration", "MemoryReservation", "MemorySwapConfiguration")
 
 #: Type name to field name to the name of the field's type, which is empty for a scalar.
-Types = dict[str, dict[str, str]]
+type Types = dict[str, dict[str, str]]
 
 
 def served_types(swagger: str) -> Types:

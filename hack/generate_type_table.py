@@ -34,7 +34,7 @@ KUBELET_TYPES = {{
 '''
 
 #: Struct name to JSON field name to Go type.
-Structs = dict[str, dict[str, str]]
+type Structs = dict[str, dict[str, str]]
 
 
 @cache

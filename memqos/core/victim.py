@@ -20,7 +20,9 @@ from memqos.core.policy import OOMPolicy, policy_or_default
 from memqos.errors import InputError
 
 
-_ClassName = Literal["BestEffort", "Besteffort", "Burstable", "Guaranteed", "Podruntime", "System"]
+type _ClassName = Literal[
+    "BestEffort", "Besteffort", "Burstable", "Guaranteed", "Podruntime", "System"
+]
 _CLASS_NAMES = {"BestEffort": OOMClass.BESTEFFORT, **{member.label: member for member in OOMClass}}
 
 

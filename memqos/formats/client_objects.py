@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from typing import Any, Protocol, Union
+from typing import Any, Protocol
 
 from memqos.base.arguments import plain_scalar
 from memqos.errors import InputError
@@ -23,9 +23,9 @@ class ClientObject(Protocol):
 
 
 #: Kubernetes objects: YAML or JSON text, one object, or several.
-ManifestInput = Union[
-    str, Mapping[str, Any], ClientObject, Iterable[Union[Mapping[str, Any], ClientObject, None]]
-]
+ManifestInput = (
+    str | Mapping[str, Any] | ClientObject | Iterable[Mapping[str, Any] | ClientObject | None]
+)
 
 FORMAT_HINT = "pass the output of 'kubectl get -o yaml' or 'helm template'"
 _CLIENTS = frozenset({"kubernetes", "kubernetes_asyncio", "kr8s", "lightkube"})

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from json import JSONDecodeError, JSONDecoder, JSONEncoder
-from typing import NoReturn, Union
+from typing import NoReturn
 
 from memqos.base._util import parse_int
 from memqos.errors import InputError, JSONSyntaxError
@@ -27,7 +27,7 @@ class Object(list["tuple[str, Value]"]):
     __slots__ = ()
 
 
-Value = Union[str, Number, Object, "list[Value]", bool, None]
+type Value = str | Number | Object | list[Value] | bool | None
 
 # Matches any escape sequence. Group 1 captures an unpaired surrogate, such as `\ud800`.
 _ESCAPE = r"(?s)\\u[dD][89abAB]..\\u[dD][c-fC-F]..|(\\u[dD][89a-fA-F][0-9a-fA-F]{2})|\\."

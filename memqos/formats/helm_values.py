@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from typing import Any, NamedTuple, Union
+from typing import Any, NamedTuple
 
 from memqos.base._util import parse_int
 from memqos.errors import InputError
@@ -13,7 +13,7 @@ from memqos.formats.fields import MAX_DEPTH, member
 
 
 #: The keys and indexes that lead to a value.
-Path = tuple[Union[str, int], ...]
+type Path = tuple[str | int, ...]
 
 # One key or index of a parameter's name, which has four in: ingress.hosts[0].a\.b
 _STEP = r"((?:\\.|[^.\[\]\\])+)|\[([0-9]{1,9})\]"

@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from itertools import pairwise
-from typing import NamedTuple, Union
+from typing import NamedTuple
 
 from memqos.formats.line_numbers import keep_only_newlines
 from memqos.formats.log_envelope import field_text, has_record_or_object, message_text
@@ -62,7 +62,7 @@ class Fragment(NamedTuple):
     text: str
 
 
-LogPart = Union[PlainText, Decoded, Fragment]
+type LogPart = PlainText | Decoded | Fragment
 
 
 def split_documents(text: str) -> Iterator[tuple[int, LogPart]]:

@@ -44,7 +44,7 @@ class NodeRequirement:
 
 
 #: A node must meet all requirements of at least one term.
-NodeTerms = tuple[tuple[NodeRequirement, ...], ...]
+type NodeTerms = tuple[tuple[NodeRequirement, ...], ...]
 ANY_NODE: NodeTerms = ((),)
 
 

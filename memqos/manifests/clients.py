@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from typing import Any, Union
+from typing import Any
 
 from memqos.errors import InputError
 from memqos.formats.api_fields import has_type, unknown_fields
@@ -24,7 +24,7 @@ from memqos.manifests.repeated_keys import require_unique_fields_in
 
 
 #: A node: its facts, or its Node object.
-NodeInput = Union[NodeFacts, Mapping[str, Any], ClientObject]
+NodeInput = NodeFacts | Mapping[str, Any] | ClientObject
 
 
 def as_documents(manifests: object, name: str) -> Iterable[Document]:

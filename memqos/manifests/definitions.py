@@ -22,7 +22,7 @@ from memqos.manifests.workload import Workload
 
 
 #: The parts of a directory's path, such as ``("apps", "prod")``.
-_Directory = tuple[str, ...]
+type _Directory = tuple[str, ...]
 
 
 class Environments:

@@ -17,7 +17,7 @@ from memqos.manifests.pod import (
 
 
 #: Amounts in 10^-9 units, for ``cpu``, ``memory`` and ``hugepages-SIZE``.
-ResourceList = Mapping[str, int]
+type ResourceList = Mapping[str, int]
 
 
 @frozen

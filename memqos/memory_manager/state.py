@@ -6,7 +6,6 @@ None represents Go's nil, because the checksum distinguishes nil from empty.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Optional
 
 from attrs import frozen
 
@@ -52,11 +51,11 @@ class Block:
     size: int = 0
 
 
-MachineState = Mapping[int, Optional[NUMANodeState]]
+type MachineState = Mapping[int, NUMANodeState | None]
 #: pod UID to pod-level blocks
-PodAssignments = Mapping[str, Optional[tuple[Block, ...]]]
+type PodAssignments = Mapping[str, tuple[Block, ...] | None]
 #: pod UID to container name to blocks
-ContainerAssignments = Mapping[str, Optional[Mapping[str, Optional[tuple[Block, ...]]]]]
+type ContainerAssignments = Mapping[str, Mapping[str, tuple[Block, ...] | None] | None]
 
 
 @frozen

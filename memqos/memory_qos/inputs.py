@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Union
 
 from memqos.formats.client_objects import ManifestInput, is_object
 from memqos.manifests.manifest_set import ManifestSet
@@ -12,7 +11,7 @@ from memqos.manifests.reader import Manifests, read_argument
 
 
 #: Pods: as manifests, or parsed by `parse_manifests`.
-PodsInput = Union[ManifestInput, Manifests]
+PodsInput = ManifestInput | Manifests
 
 
 def pods_to_audit(pods: PodsInput) -> tuple[Pod, ...]:

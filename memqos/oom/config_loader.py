@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any, Union
+from typing import Any
 
 from attrs import frozen
 
@@ -30,7 +30,7 @@ from memqos.reporting.findings import Note
 
 
 # YAML or JSON text, a parsed document, or several parsed documents.
-_Source = Union[str, bytes, Iterable[object]]
+type _Source = str | bytes | Iterable[object]
 
 # The keys under which configuration generators store patches, as objects or as text.
 _PATCH_KEYS = frozenset(

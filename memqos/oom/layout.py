@@ -20,7 +20,7 @@ from memqos.reporting.missing_inputs import MissingInput, MissingInputError
 
 
 #: Pairs of a cgroup path and its class.
-Members = tuple[tuple[str, OOMClass], ...]
+type Members = tuple[tuple[str, OOMClass], ...]
 
 
 @frozen

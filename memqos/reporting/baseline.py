@@ -49,7 +49,7 @@ class BaselineEntry(NamedTuple):
 
 
 #: The entries of a baseline, by the parts that must equal those of a finding.
-Baseline = Mapping[tuple[str, ...], Collection[BaselineEntry]]
+type Baseline = Mapping[tuple[str, ...], Collection[BaselineEntry]]
 
 
 def baseline_document(

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
-from typing import Final, NamedTuple, Union
+from typing import Final, NamedTuple
 
 from attrs import frozen
 
@@ -130,7 +130,7 @@ class UnitChange:
         yield cautions.CommonCaution(cautions.AVOID_RELOAD.format(assignment=assignment))
 
 
-Change = Union[ResizeChange, StatefulSetRollout, UnitChange]
+type Change = ResizeChange | StatefulSetRollout | UnitChange
 
 RAISE_REQUEST: Final = ResizeChange(request=Move.RAISE, limit=Move.KEEP)
 LOWER_REQUEST: Final = ResizeChange(request=Move.LOWER, limit=Move.KEEP)

@@ -42,7 +42,7 @@ class Followed:
 
 
 #: A `Problem` is a step only if it concerns the whole repository.
-Step = Followed | Outcome | Problem
+type Step = Followed | Outcome | Problem
 
 
 @frozen(slots=False, eq=False)

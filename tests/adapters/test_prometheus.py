@@ -20,7 +20,7 @@ from tests.support.network import needs_loopback
 
 pytestmark = needs_loopback
 
-Reply = tuple[int, dict[str, str], bytes]
+type Reply = tuple[int, dict[str, str], bytes]
 
 
 @contextmanager

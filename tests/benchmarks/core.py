@@ -35,8 +35,8 @@ has_limit ? 0.0 :
 double(memory_current)
 """
 
-Call = Callable[[], object]
-Program = Callable[[Mapping[str, Any]], Any]
+type Call = Callable[[], object]
+type Program = Callable[[Mapping[str, Any]], Any]
 
 
 class Case(NamedTuple):

@@ -9,7 +9,7 @@ from statistics import median
 from typing import NamedTuple
 
 
-Command = Sequence[str | Path]
+type Command = Sequence[str | Path]
 # A child starts with the peak memory of its parent, so a small process must start the command.
 _RUNNER = """
 import resource, subprocess, sys

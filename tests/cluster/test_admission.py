@@ -19,7 +19,7 @@ from memqos.manifests.resolve import admit_valid
 from tests.support.control_plane import VERSION, ControlPlane
 
 
-Object = dict[str, Any]
+type Object = dict[str, Any]
 
 POD_COUNT = 1500
 SIDES = ("requests", "limits")

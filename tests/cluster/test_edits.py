@@ -17,7 +17,7 @@ from tests.support.control_plane import VERSION, ControlPlane
 from tests.support.plans import CASES, FACTOR, GUARANTEED, ON, pod, resources
 
 
-Object = dict[str, Any]
+type Object = dict[str, Any]
 
 SMALL_GUARANTEED = {side: {"cpu": "1", "memory": "64Mi"} for side in ("requests", "limits")}
 PODS = [

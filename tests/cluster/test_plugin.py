@@ -380,7 +380,7 @@ def test_plan_treats_the_old_default_factor_as_unset(cluster: ControlPlane) -> N
     assert "throttling-factor" in [note["needs"] for note in result.json["notes"]]
 
 
-Doctor = Callable[[str, str, Path], str]
+type Doctor = Callable[[str, str, Path], str]
 
 
 @pytest.fixture

@@ -26,7 +26,7 @@ from tests.support.conformance import plan_query
 from tests.support.vectors import machine_of
 
 
-Config = Mapping[str, Any]
+type Config = Mapping[str, Any]
 
 # kubelet validates in stages, so fixing one error can reveal another.
 _MAX_ROUNDS = 3

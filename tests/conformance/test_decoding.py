@@ -65,7 +65,7 @@ OTHER_VALUES: dict[str, Sequence[object]] = {
     "struct": ([], {}),
 }
 
-Keys = tuple[str | int, ...]
+type Keys = tuple[str | int, ...]
 
 
 def places(go_type: str, keys: Keys = ()) -> Iterator[tuple[str, Keys]]:

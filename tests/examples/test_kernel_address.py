@@ -32,7 +32,7 @@ LAYOUTS = {
     "power": RAM,
     "empty": "",
 }
-Saver = Callable[[Path, Path], None]
+type Saver = Callable[[Path, Path], None]
 
 
 def snapshot(root: Path, target: Path) -> None:

@@ -21,7 +21,7 @@ OTHER_POD = f"/kubepods/pod{OTHER_UID}"
 BURSTABLE = "/kubepods/burstable"
 BURSTABLE_POD = f"{BURSTABLE}/pod{UID}"
 BURSTABLE_CONTAINER = f"{BURSTABLE_POD}/{'a' * 64}"
-Cgroups = Mapping[str, Mapping[str, object]]
+type Cgroups = Mapping[str, Mapping[str, object]]
 
 
 def flat(**values: int) -> str:

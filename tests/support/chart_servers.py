@@ -23,7 +23,7 @@ ALLOW_LOOPBACK = "--allow-host=127.0.0.1"
 #: A directory beside the fixture ``work_tree``.
 STORE = "../store"
 
-Response = bytes | Callable[[BaseHTTPRequestHandler], None]
+type Response = bytes | Callable[[BaseHTTPRequestHandler], None]
 
 
 def download(*options: str) -> CommandResult:

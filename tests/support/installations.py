@@ -81,8 +81,8 @@ class Node(NamedTuple):
         return self._replace(files={**self.files, **files})
 
 
-Layout = Callable[[list[str], str], Node]
-Layouts = dict[Layout, tuple[Edit, ...]]
+type Layout = Callable[[list[str], str], Node]
+type Layouts = dict[Layout, tuple[Edit, ...]]
 
 
 def layout(table: Layouts, *edits: Edit) -> Callable[[Layout], Layout]:

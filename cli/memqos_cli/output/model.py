@@ -67,7 +67,7 @@ class Output:
 
 
 #: Returns the subject and the message of a finding.
-Describe = Callable[[Finding], tuple[str, str]]
+type Describe = Callable[[Finding], tuple[str, str]]
 
 
 def describe(finding: Finding) -> tuple[str, str]:

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from prometheus_client import Metric
 
 #: Pairs of labels and a value.
-Samples = Iterable[tuple[Mapping[str, str], float]]
+type Samples = Iterable[tuple[Mapping[str, str], float]]
 
 
 def gauge(name: str, documentation: str, samples: Samples) -> Metric:

@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import cached_property
-from typing import BinaryIO, NamedTuple, Protocol, Union
+from typing import BinaryIO, NamedTuple, Protocol
 
 from memqos.adapters.fs.files import MAX_INPUT_BYTES, host_io_error
 from memqos.adapters.fs.host import MAX_LINKS, Host
@@ -58,7 +58,7 @@ class _Unreadable(NamedTuple):
 
 
 # A file, a link, or None for a directory.
-_Entry = Union[bytes, _Link, _Unreadable, None]
+type _Entry = bytes | _Link | _Unreadable | None
 _MISSING = _Unreadable("does not exist")
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-from typing import Union
 
 from memqos.adapters.fs.files import open_file
 from memqos.adapters.fs.host import Host
@@ -14,7 +13,7 @@ from memqos.errors import HostIOError, WrongFileError
 
 
 #: The path of ``/``, a mounted host or a snapshot, or a `Host` that is already open.
-Root = Union[str, os.PathLike[str], Host]
+Root = str | os.PathLike[str] | Host
 
 #: The tarfile compression mode for each file name suffix.
 ARCHIVES = {".tar": "", ".tar.gz": "gz", ".tgz": "gz", ".tar.bz2": "bz2", ".tar.xz": "xz"}

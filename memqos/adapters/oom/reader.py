@@ -10,7 +10,7 @@ import zlib
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, suppress
 from functools import lru_cache
-from typing import IO, Any, Union, cast
+from typing import IO, Any, cast
 
 from attrs import frozen
 
@@ -223,7 +223,7 @@ def _read_files(directory: str, names: Collection[str]) -> dict[str, str]:
     return contents
 
 
-_Stream = Union["io.BufferedReader[io.RawIOBase]", gzip.GzipFile]
+type _Stream = io.BufferedReader[io.RawIOBase] | gzip.GzipFile
 
 
 @frozen

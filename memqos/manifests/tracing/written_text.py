@@ -5,11 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from functools import partial
-from typing import Optional
 
 
 #: Takes the text of a file, and returns the number of a line in it, or None.
-LineSearch = Callable[[str], Optional[int]]
+type LineSearch = Callable[[str], int | None]
 
 
 def patch_search(patch: str) -> LineSearch:

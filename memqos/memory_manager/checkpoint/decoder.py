@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from itertools import chain, repeat
-from typing import NamedTuple, Optional, cast
+from typing import NamedTuple, cast
 
 from memqos.formats.gojson import Object, TypeErrors, Value
 from memqos.memory_manager.state import (
@@ -141,7 +141,7 @@ def _node(errors: TypeErrors, value: Value, path: str) -> NUMANodeState:
     return NUMANodeState(count, tables, cells)
 
 
-TableMap = dict[str, Optional[MemoryTable]]
+type TableMap = dict[str, MemoryTable | None]
 
 
 def _memory_map(

@@ -31,7 +31,7 @@ _LOGGED_HUGEPAGES = r"PageSize:(\d{1,9}) NumPages:(\d{1,18})"
 _HUGEPAGES_DIRECTORY = r"hugepages-([0-9]+)kB"
 
 #: Bytes reserved for the system, by NUMA node ID and resource name.
-SystemReserved = Mapping[int, Mapping[str, int]]
+type SystemReserved = Mapping[int, Mapping[str, int]]
 
 
 @frozen

@@ -31,7 +31,7 @@ _MAX_NUMA_NODES: Final = 16
 _MAX_MERGED_HINTS: Final = 1024
 
 #: A set of NUMA node IDs.
-_Affinity = frozenset[int]
+type _Affinity = frozenset[int]
 
 
 class Rejection(StrEnum):

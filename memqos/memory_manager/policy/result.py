@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Union
-
 from attrs import evolve, field, frozen
 
 from memqos.base.quantity import format_bytes, format_change, is_hugepages, only_look_equal
@@ -34,7 +32,7 @@ CORRUPT = (LoadFailureKind.CORRUPTED, LoadFailureKind.V3_CORRUPTED)
 #: Early allocations differ between boots: by a few pages, or by 1Mi with a different kernel.
 BOOT_NOISE_BYTES = 2 << 20
 
-_Cause = Union[LoadFailure, ConfigRejection, AssignmentFailure, Difference]
+type _Cause = LoadFailure | ConfigRejection | AssignmentFailure | Difference
 
 _PASSES = "the memory checks pass"
 #: The rule for each reason why kubelet does not start. Plans use the same rules for settings.

@@ -36,7 +36,7 @@ from memqos.reporting.rules.kubelet import RESERVATION_EXCEEDS_CAPACITY
 
 
 #: A failed start, and the remedy with an explanation of that failure.
-_ExplainedFailure = tuple[ValidationResult, Remedy]
+type _ExplainedFailure = tuple[ValidationResult, Remedy]
 
 
 class _FailedStart(NamedTuple):

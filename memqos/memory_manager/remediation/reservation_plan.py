@@ -50,7 +50,7 @@ from memqos.reporting.serialize import document, pick
 
 
 #: New values for reservation fields, such as ``{"kubeReserved": {"memory": "1Gi"}}``.
-_Overrides = Mapping[str, Mapping[str, str]]
+type _Overrides = Mapping[str, Mapping[str, str]]
 
 
 @frozen(kw_only=True)

@@ -49,7 +49,7 @@ _SANDBOX = re.compile("gvisor|runsc|kata|firecracker", re.IGNORECASE)
 _RUNC = re.compile("runc|crun|youki|nvidia", re.IGNORECASE)
 
 #: The values that kubelet writes even without a request or limit, by kind of cgroup and by file.
-_BaseValues = Mapping[str, Mapping[str, str]]
+type _BaseValues = Mapping[str, Mapping[str, str]]
 
 
 def expect_plan(

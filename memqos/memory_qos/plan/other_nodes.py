@@ -25,7 +25,7 @@ from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED
 
 
 #: Plans some targets for a node, with the configuration and the options of the main plan.
-Planner = Callable[[NodeFacts, Mapping[str, ManifestSet]], Plan]
+type Planner = Callable[[NodeFacts, Mapping[str, ManifestSet]], Plan]
 
 
 def check_other_nodes(

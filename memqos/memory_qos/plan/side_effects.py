@@ -22,7 +22,7 @@ from memqos.reporting.rules import Rule
 
 
 #: Side effects under one plan, by the pod before and after an edit.
-SideEffectCache = dict[tuple[Pod, Pod], tuple[str, ...]]
+type SideEffectCache = dict[tuple[Pod, Pod], tuple[str, ...]]
 
 
 def with_side_effects(

@@ -30,9 +30,9 @@ from memqos.repository.targets import Target
 
 
 #: A block in the output, and a size in it.
-_Place = tuple[ResourcesBlock, Size]
+type _Place = tuple[ResourcesBlock, Size]
 #: The blocks in the output, each with its object.
-_Owners = Mapping[ResourcesBlock, Pod]
+type _Owners = Mapping[ResourcesBlock, Pod]
 
 
 class _Given(NamedTuple):

@@ -55,7 +55,7 @@ from memqos.repository.targets import Target
 _OTHER_SIZES = (*OPTION_FIELDS, "sizeLimit")
 _PATCHES_FIELD = "spec.patches["
 _VALUES_FIELDS = ("spec.values", "spec.postRenderers[")
-_Parse = Callable[[bytes], Iterator[Document]]
+type _Parse = Callable[[bytes], Iterator[Document]]
 
 
 class DeployedObject(NamedTuple):

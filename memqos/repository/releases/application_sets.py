@@ -38,7 +38,7 @@ _GO_PARAMETER = re.compile(
 _CHANGES_DOT = re.compile(r"\{\{-?\s*(?:range|with)\b")
 
 #: The text of each parameter, by its dotted name.
-_Element = Mapping[str, str]
+type _Element = Mapping[str, str]
 
 
 def generate(spec: object, files: RepositoryFiles) -> tuple[list[Any], Any]:

@@ -12,7 +12,7 @@ from memqos.repository.releases.references import References
 
 #: Reads one release. It raises `OutOfScopeError` or `InputError`, so that each can fail by itself.
 #: If it can go on after a mistake, it adds that to the list instead.
-ReadRelease = Callable[[Mistakes], Release]
+type ReadRelease = Callable[[Mistakes], Release]
 
 
 type _Reader[Result] = Callable[[Declaration, References, RepositoryFiles], Sequence[Result]]

@@ -236,10 +236,10 @@ class ValuesInline(NamedTuple):
 
 
 #: One source of a release's values.
-Layer = ValuesFile | ValuesText | ValuesInline | Mapping[str, Any] | Parameter
+type Layer = ValuesFile | ValuesText | ValuesInline | Mapping[str, Any] | Parameter
 #: What keeps a release from being rendered. All are collected, because a baseline that accepts
 #: the first one would otherwise hide the rest.
-Mistakes = list[MemqosError]
+type Mistakes = list[MemqosError]
 
 
 @frozen(kw_only=True)

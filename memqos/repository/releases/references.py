@@ -18,7 +18,7 @@ from memqos.repository.releases.model import Declaration, OutOfScopeError
 # How the name of an object ends if Kustomize has generated it, as in "web-values-7c2f9m4hd5".
 _NAME_HASH = re.compile(r"-[2456789bcdfghkmt]{10}$")
 #: The parts of a path.
-_Folder = tuple[str, ...]
+type _Folder = tuple[str, ...]
 
 
 class References:

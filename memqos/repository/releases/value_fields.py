@@ -19,7 +19,7 @@ from memqos.repository.releases.placeholders import without_variables
 
 
 #: The path of each field that supplies values, with the types that it can have.
-ValueFields = Mapping[Path, tuple[type, ...]]
+type ValueFields = Mapping[Path, tuple[type, ...]]
 
 FLUX_FIELDS: ValueFields = {
     ("spec", "values"): (dict,),

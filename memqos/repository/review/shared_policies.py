@@ -21,7 +21,7 @@ from memqos.repository.review.destinations import Destinations
 
 
 #: The kind, the namespace and the name of an object, and for a workload, also its file.
-_Key = tuple[str, ...]
+type _Key = tuple[str, ...]
 
 
 def with_shared_policies(

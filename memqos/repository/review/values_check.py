@@ -52,7 +52,7 @@ class Variant(NamedTuple):
 
 
 #: One chart, with each set of values that it was rendered with.
-Variants = Sequence[Variant]
+type Variants = Sequence[Variant]
 
 
 class Job(NamedTuple):

@@ -72,7 +72,7 @@ class SkipReason(Enum):
 
 
 #: A path that was not planned by itself. It can have several reasons.
-Skipped = tuple[str, SkipReason]
+type Skipped = tuple[str, SkipReason]
 
 
 @frozen

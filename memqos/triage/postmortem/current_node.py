@@ -20,7 +20,7 @@ from memqos.triage.postmortem.victim_names import container_name
 
 
 # The cgroups of a pod, by their path below the pod's own cgroup.
-_PodCgroups = Mapping[str, CgroupFiles]
+type _PodCgroups = Mapping[str, CgroupFiles]
 _POD_ITSELF = ""
 
 

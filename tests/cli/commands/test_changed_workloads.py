@@ -24,7 +24,7 @@ KILLED, BYSTANDER = json.loads((NODE / "pods.json").read_text())["items"]
 EVICTED = json.loads((NODE / "evicted.json").read_text())["items"][0]  # It used 1Gi.
 DAY = KILLED["metadata"]["creationTimestamp"][:10]
 CRASH_LOOP = [{"name": "app", "state": {"waiting": {"reason": "CrashLoopBackOff"}}}]
-Object = dict[str, Any]
+type Object = dict[str, Any]
 
 
 def sizes(limit: str | None, request: str | None = "64Mi", **cpu: str) -> Object:

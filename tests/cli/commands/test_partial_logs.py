@@ -22,7 +22,7 @@ CAPTURES = [
 ]
 #: What people pass to grep.
 PATTERNS = ["oom", "kill", "out of memory", "oom-kill", "memory", "kubepods"]
-Damage = Callable[[list[str], Random], list[str]]
+type Damage = Callable[[list[str], Random], list[str]]
 
 
 def filtered(lines: list[str], rng: Random) -> list[str]:

@@ -23,7 +23,7 @@ MIXES = [
     for files in (["pods.json"], ["events.json"], ["pods.json", "events.json"])
     if log not in files
 ]
-Routes = Callable[[list[Any], list[Any]], Any]
+type Routes = Callable[[list[Any], list[Any]], Any]
 
 
 def items_of(name: str) -> list[Any]:

@@ -30,7 +30,7 @@ CONFIG = f"{KUBELET}/config.yaml"
 NODE = "sys/devices/system/node/node1"
 PAGES = f"{NODE}/hugepages/hugepages-2048kB/nr_hugepages"
 
-Change = Callable[[Path], object]
+type Change = Callable[[Path], object]
 
 
 def remove(name: str) -> Change:

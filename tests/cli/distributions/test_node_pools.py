@@ -17,7 +17,7 @@ from tests.support.program import CommandResult, memqos
 
 pytestmark = pytest.mark.usefixtures("workstation")
 
-Settings = dict[str, Any]
+type Settings = dict[str, Any]
 COMMANDS = ("plan-cgroups", "validate-checkpoint")
 NODE = Path(__file__).parents[3] / "examples" / "nodes" / "drifted"
 OK, FAIL, UNKNOWN = 0, 1, 3

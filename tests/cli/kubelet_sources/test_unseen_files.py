@@ -17,7 +17,7 @@ from tests.support.program import memqos
 
 pytestmark = pytest.mark.usefixtures("workstation")
 
-Fields = dict[str, Any]
+type Fields = dict[str, Any]
 OK, FAIL, UNKNOWN = 0, 1, 3
 SOFT = {"evictionSoft": {"memory.available": "500Mi"}}
 ENFORCED = {"enforceNodeAllocatable": ["pods", "kube-reserved"]}

@@ -41,7 +41,7 @@ from tests.support.nodes import copy_node
 from tests.support.program import CommandResult, memqos
 
 
-Plugin = Callable[[str], CommandResult]
+type Plugin = Callable[[str], CommandResult]
 
 
 @pytest.fixture

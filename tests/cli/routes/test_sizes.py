@@ -22,7 +22,7 @@ pytestmark = pytest.mark.slow
 DEPLOYMENT_POD = re.compile(r"(.+)-[b-df-hj-np-tv-xz24-9]{6,10}-[b-df-hj-np-tv-xz24-9]{5}")
 # Matches "containers[app].resources.limits.memory".
 SIZE_FIELD = re.compile(r"(\w+)\[(.+)\]\.resources\.(requests|limits)\.memory")
-Route = tuple[str | Path, ...]
+type Route = tuple[str | Path, ...]
 
 
 class EditedField(NamedTuple):

@@ -82,7 +82,7 @@ class Process:
 
 
 # Takes both victims, and returns processes that it has started.
-Act = Callable[[Process, Process], list[Process]]
+type Act = Callable[[Process, Process], list[Process]]
 
 
 class RaceInjector:

@@ -14,7 +14,7 @@ from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
 
 
 #: Returns the cgroups of a reading to report on, with their descendants.
-Select = Callable[[CgroupTree, CgroupNames], tuple[str, ...]]
+type Select = Callable[[CgroupTree, CgroupNames], tuple[str, ...]]
 
 
 def measure_snapshots(

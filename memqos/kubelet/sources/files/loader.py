@@ -11,7 +11,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from itertools import chain
-from typing import Any, Final, Union
+from typing import Any, Final
 
 from attrs import evolve
 
@@ -43,7 +43,7 @@ from memqos.kubelet.sources.settings.unread import settings_in_data
 
 
 #: A kubelet configuration: parsed, as YAML or JSON text, or as a mapping of fields.
-ConfigInput = Union[KubeletConfig, str, Mapping[str, Any]]
+ConfigInput = KubeletConfig | str | Mapping[str, Any]
 
 _FLAGS_ONLY_NOTE: Final = (
     "this result assumes kubelet's defaults for settings that the flags do not specify"

@@ -34,7 +34,7 @@ from memqos.kubelet.sources.flags.values import (
 
 
 #: The values of each flag by its name, with one value for each time that it is given.
-Flags = Mapping[str, list[str]]
+type Flags = Mapping[str, list[str]]
 
 DEFAULT_ROOT_DIR: Final = "/var/lib/kubelet"
 #: The flags that say where kubelet's configuration and state are.

@@ -68,7 +68,7 @@ class Entry(NamedTuple):
         return ResourceFault(self.keys[0], problem, fix, self.location, is_unknown_field)
 
 
-_Merged = Mapping[tuple[str, ...], Entry]
+type _Merged = Mapping[tuple[str, ...], Entry]
 
 
 def merge_entries(

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Container, Iterator, Mapping
-from typing import Final, NamedTuple, Union
+from typing import Final, NamedTuple
 
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
@@ -39,7 +39,7 @@ _UNRELATED_NAME: Final = rf"""(?ix)
 """
 
 #: The keys and list indexes that lead to a value.
-_Keys = tuple[Union[str, int], ...]
+type _Keys = tuple[str | int, ...]
 
 
 class NamedSetting(NamedTuple):

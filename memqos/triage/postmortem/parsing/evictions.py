@@ -31,7 +31,7 @@ _ROUNDING_SECONDS = 2
 _ZONE_SECONDS = range(-12 * 3600, 14 * 3600 + 1, 1800)
 _DAY_SECONDS = 24 * 3600
 #: The names of the nodes that each host of a log can be. A line without a host has the key "".
-NodesByHost = Mapping[str, Collection[str]]
+type NodesByHost = Mapping[str, Collection[str]]
 
 
 class _Dated(NamedTuple):
@@ -49,7 +49,7 @@ class _Group(NamedTuple):
 
 
 # The records, by the name of a pod and each of their `_facts`. All of a pod's are under None.
-_Index = dict[tuple[str, object], list[_Dated]]
+type _Index = dict[tuple[str, object], list[_Dated]]
 
 
 def join_evictions(

@@ -11,7 +11,7 @@ from tests.support.kubelet_files import make_node, repaired_checkpoint, static_c
 from tests.support.program import memqos
 
 
-Fields = dict[str, Any]
+type Fields = dict[str, Any]
 
 UNRELATED: list[Fields] = [
     {"featureGates": {"VendorFeature": True, "Another": False}},

@@ -18,7 +18,7 @@ RESTARTED, SIBLING = "a" * 64, "b" * 64
 NAMES = {ID: "app", RESTARTED: "app", SIBLING: "proxy"}
 SAME, HIGHER = {"memory.max": str(512 * MIB)}, {"memory.max": str(1024 * MIB)}
 LOWER = {"memory.max": str(256 * MIB)}
-Cgroups = dict[str, dict[str, str]]
+type Cgroups = dict[str, dict[str, str]]
 
 
 def changes(

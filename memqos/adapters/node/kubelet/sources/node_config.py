@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from typing import Optional
 
 from attrs import evolve
 
@@ -27,7 +26,7 @@ from memqos.placement.platforms import shows_k0s
 
 
 #: Selects the configuration: `next_sources` for kubelet's next start, or `running_sources`.
-SourceFinder = Callable[[Host], Optional[NodeSources]]
+type SourceFinder = Callable[[Host], NodeSources | None]
 
 
 def find_node_config(

@@ -14,7 +14,7 @@ from memqos.triage.postmortem.series import find_series
 from tests.support.oom_logs import ID, MIB, POD, UID, cgroup_report, log_text, node_report
 
 
-Kills = Iterable[tuple[int, str, int]]
+type Kills = Iterable[tuple[int, str, int]]
 A, B, C, D = (UID[:-1] + letter for letter in "abcd")
 DOUBLED = [(10, A, 64), (20, B, 128)]
 
