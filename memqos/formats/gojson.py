@@ -160,15 +160,18 @@ def _integer(text: str, *, signed: bool) -> int | None:
 
 
 def _describe(value: Value) -> str:
-    if isinstance(value, Number):
-        return f"the number {value[:40]}"
-    if isinstance(value, str):
-        return "a string"
-    if isinstance(value, bool):
-        return "a boolean"
-    if isinstance(value, Object):
-        return "an object"
-    return "an array" if isinstance(value, list) else "null"
+    match value:
+        case Number():
+            return f"the number {value[:40]}"
+        case str():
+            return "a string"
+        case bool():
+            return "a boolean"
+        case Object():
+            return "an object"
+        case list():
+            return "an array"
+    return "null"
 
 
 # Characters that Go escapes but Python does not.

@@ -285,23 +285,21 @@ def _describe(decision: ValidationResult) -> str:
 
 
 def _describe_cause(decision: ValidationResult, tolerance: int) -> str:
-    cause = decision.cause
-    if isinstance(cause, ConfigRejection):
-        return cause.message
-    if isinstance(cause, LoadFailure):
-        if cause.kind in CORRUPT:
-            text = f"the checkpoint is corrupted: {cause.message}"
-        else:
-            text = f"the checkpoint is not valid JSON for kubelet: {cause.message}"
-        return text + (f" ({cause.hint})" if cause.hint else "")
-    if isinstance(cause, AssignmentFailure):
-        if cause.missing_bytes:
+    match cause := decision.cause:
+        case ConfigRejection():
+            return cause.message
+        case LoadFailure():
+            problem = "corrupted" if cause.kind in CORRUPT else "not valid JSON for kubelet"
+            hint = f" ({cause.hint})" if cause.hint else ""
+            return f"the checkpoint is {problem}: {cause.message}{hint}"
+        case AssignmentFailure() if cause.missing_bytes:
             shortfall = _format_size(cause.missing_bytes)
             return f"{cause.message} ({cause.resource}, short by {shortfall})"
-        resource = f"{cause.resource} on " if cause.resource is not None else ""
-        return f"{cause.message}. The machine lacks {resource}NUMA node {cause.node}"
-    if isinstance(cause, Difference):
-        return _describe_difference(_difference_to_name(cause, decision.drifts), tolerance)
+        case AssignmentFailure():
+            resource = f"{cause.resource} on " if cause.resource is not None else ""
+            return f"{cause.message}. The machine lacks {resource}NUMA node {cause.node}"
+        case Difference():
+            return _describe_difference(_difference_to_name(cause, decision.drifts), tolerance)
     # Only MACHINE_STATE_EMPTY_WITH_ASSIGNMENTS has no cause. This is kubelet's message for it.
     return "[memorymanager] machine state can not be empty when it has memory assignments"
 
