@@ -358,7 +358,7 @@ def check_leftovers(node: AuditedNode) -> Advice:
 
 def reset_advice(stale: Finding, node: AuditedNode) -> Advice:
     """Advise resetting the value of a finding whose rule is in `rules.STALE`."""
-    cgroup, event = node.by_path[stale.path or ""], When(stale.evidence["cleared_by"])
+    cgroup, event = node.by_path[stale.path or ""], When(stale.evidence["cleared_by"] or "")
     later = f"If you do not, it will be cleared {describe_event(event, node.runtime(cgroup))}."
     if event is When.NEVER:
         later = "kubelet will not clear it."
