@@ -70,7 +70,7 @@ def _run(arguments: list[str], name: str, dispatch: Callable[[list[str], str], N
         from memqos_cli.suggestions import usage_text  # noqa: PLC0415 - slows down --help
 
         return _fail(f"{command}: {usage_text(error)} (see {command} --help)", USAGE)
-    except (click.Abort, KeyboardInterrupt):
+    except click.Abort, KeyboardInterrupt:
         return INTERRUPTED
     except BrokenPipeError:
         return BROKEN_PIPE

@@ -37,7 +37,7 @@ class Webhook(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         try:
             uid, pod = self.read_review()
-        except (KeyError, TypeError, ValueError, RecursionError):
+        except KeyError, TypeError, ValueError, RecursionError:
             self.send_error(HTTPStatus.BAD_REQUEST, "The body is not an AdmissionReview")
             return
         warnings = [] if pod is None else find_warnings(pod)

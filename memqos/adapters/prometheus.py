@@ -58,7 +58,7 @@ class Prometheus:
         try:
             series = self._query_range({"query": expression, **parameters})
             values = [float(value) for item in series for _, value in item["values"]]
-        except (KeyError, TypeError, ValueError, IndexError, AttributeError):
+        except KeyError, TypeError, ValueError, IndexError, AttributeError:
             raise HostIOError(
                 self.url, "the reply is not a Prometheus API response; check the URL"
             ) from None
@@ -110,7 +110,7 @@ class Prometheus:
             raise HostIOError(self.url, getattr(reason, "strerror", None) or str(reason)) from None
         try:
             return json.loads(data)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise HostIOError(
                 self.url, "the reply is not a Prometheus API response; check the URL"
             ) from None

@@ -115,7 +115,7 @@ def _to_integer(cls: type[int], value: Any) -> Any:
         raise CELEvalError(_OVERFLOW[cls])
     try:
         return cls(int(value))  # celpy would also read a string such as "0x10".
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         problem = "type conversion error" if isinstance(value, str) else _OVERFLOW[cls]
         raise CELEvalError(problem) from None
 

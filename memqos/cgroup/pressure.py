@@ -80,7 +80,7 @@ def parse_pressure(text: str) -> Pressure:
                 float(fields["avg300"]),
                 parse_int(fields["total"]),
             )
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             raise _malformed(line) from None
     for kind in ("some", "full"):  # for memory, the kernel always writes both
         if kind not in lines:

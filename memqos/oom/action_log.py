@@ -133,7 +133,7 @@ def parse_action_log(text: str) -> tuple[str, ...]:
     for number, line in enumerate(lines, start=1):
         try:
             record = json.loads(line)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             record = None
         if not isinstance(record, dict) or not _REQUIRED_FIELDS.issubset(record):
             raise InputError(
@@ -305,7 +305,7 @@ def logged_values(action: ActionRecord) -> dict[str, Any]:
     path = "triggerContext"
     try:
         context = json.loads(action.trigger_context)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise InputError("invalid JSON", path=path) from None
     values: dict[str, Any] = {}
     for name, value in fields.mapping(context, path).items():

@@ -90,7 +90,7 @@ def write_nonblocking(stream: TextIO, line: str) -> None:
     stream.flush()
     try:
         descriptor = stream.fileno()
-    except (OSError, ValueError):  # an in-memory stream
+    except OSError, ValueError:  # an in-memory stream
         stream.write(line)
         stream.flush()
         return
@@ -152,7 +152,7 @@ def _columns(stream: TextIO) -> int:
     """Return the width to wrap text at: 80 columns, or fewer on a narrow terminal."""
     try:
         return min(WIDTH, os.get_terminal_size(stream.fileno()).columns or WIDTH)
-    except (OSError, ValueError):  # not a terminal
+    except OSError, ValueError:  # not a terminal
         return WIDTH
 
 

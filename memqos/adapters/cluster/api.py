@@ -128,7 +128,7 @@ class APIClient:
             raise HostIOError(action, _error_message(response.status, response.body))
         try:
             return json.loads(response.body)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise HostIOError(action, "the response is not valid JSON") from None
 
     def _request(self, path: str, deadline: float, max_bytes: int) -> _Response:

@@ -58,7 +58,7 @@ class Kubectl:
         output = self.read("get", *arguments, "--output=json")
         try:
             return json.loads(output)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise HostIOError("kubectl get", "the output is not valid JSON") from None
 
     def items(self, *arguments: str) -> Iterator[Any]:

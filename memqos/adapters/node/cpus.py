@@ -54,7 +54,7 @@ def read_hardware(host: Host) -> Hardware:
     """Read what kubelet checks its settings against. Whatever cannot be read is unknown."""
     try:
         machine, _ = read_machine(host)
-    except (HostIOError, InputError):
+    except HostIOError, InputError:
         return Hardware(capacity_bytes=read_capacity(host), online_cpus=read_online_cpus(host, ()))
     numa_nodes = tuple(node.id for node in machine.nodes)
     return Hardware(

@@ -24,7 +24,7 @@ def has_kernel_log(host: Host) -> bool:
         return False
     try:
         status = os.stat(host.resolve(KMSG))
-    except (OSError, HostIOError):
+    except OSError, HostIOError:
         return False
     device = os.major(status.st_rdev), os.minor(status.st_rdev)
     return stat.S_ISCHR(status.st_mode) and device == _DEVICE

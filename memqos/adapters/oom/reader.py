@@ -339,7 +339,7 @@ def _stream_samples(
                 yield _parse_line(line, is_first=samples == 1)
             except InputError as error:
                 raise error.locate(source=name, line=line_number) from None
-            except (ValueError, RecursionError):
+            except ValueError, RecursionError:
                 if on_truncated is not None and samples > 1 and not line.endswith(b"\n"):
                     on_truncated(f"{name}: {_TRUNCATED}")
                     return

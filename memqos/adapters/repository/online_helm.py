@@ -52,7 +52,7 @@ class Trust:
         require_public_name(server)
         try:
             found = socket.getaddrinfo(server.host, None, type=socket.SOCK_STREAM)
-        except (OSError, UnicodeError):
+        except OSError, UnicodeError:
             message = f"the name {server.host} cannot be resolved; check the URL and the network"
             raise DownloadError(DownloadProblem.UNREACHABLE, message) from None
         require_public_addresses(server, (str(address[0]) for *_, address in found))

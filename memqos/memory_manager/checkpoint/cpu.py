@@ -69,7 +69,7 @@ def parse_cpu_state(checkpoint: bytes, minor_version: int) -> CPUState:
             migrated = {**document, "entries": {"": by_id}, "podEntries": None}
             return evolve(_state(migrated, is_valid=is_valid), has_container_ids=bool(by_id))
         return _legacy_state(document, minor_version)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise InputError("not a valid CPU Manager checkpoint") from None
 
 
@@ -113,7 +113,7 @@ def is_first_format(checkpoint: bytes) -> bool:
             f"Entries:(map[string]string){_dump_map(entries)} Checksum:(checksum.Checksum)0}}"
         )
         checksum = fnv1a_32(dump.encode())
-    except (InputError, ValueError, RecursionError):
+    except InputError, ValueError, RecursionError:
         return False
     if document.get("data") or document.get("dataChecksum"):
         return False

@@ -191,7 +191,7 @@ def _json_object_at(text: str, start: int) -> bytes:
     try:
         _, end = json.JSONDecoder().raw_decode(text, start)
         return text[start:end].encode()
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return b""
 
 

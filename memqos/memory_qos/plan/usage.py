@@ -101,7 +101,7 @@ def parse_summary(response: object) -> NodeUsage:
             for name, stats in ((None, pod), *containers):
                 if usage := _summary_usage(stats.get("memory") or {}):
                     readings[pod["podRef"]["uid"], name] = usage
-    except (AttributeError, KeyError, TypeError, ValueError):
+    except AttributeError, KeyError, TypeError, ValueError:
         raise InputError("the response is not a Summary", source="stats/summary") from None
     return NodeUsage(readings=readings, includes_tmpfs=False)
 

@@ -247,7 +247,7 @@ def _parse_with_repeated_keys(data: bytes, source: str) -> ConfigFragment | None
             return None
         if data.lstrip().startswith(b"{"):  # JSON merges a repeated object, unlike YAML.
             document = evolve(document, data=json.loads(data, object_pairs_hook=merge_members))
-    except (InputError, ValueError):
+    except InputError, ValueError:
         return None
     config = extract_settings([document])
     if config is None:

@@ -165,7 +165,7 @@ def _parse_json(data: bytes, *, is_drop_in: bool) -> Document:
         content = json.loads(data.decode("utf-8", "replace"), object_pairs_hook=merge_members)
     except json.JSONDecodeError as error:
         raise JSONSyntaxError(error.msg, line=error.lineno) from None
-    except (RecursionError, ValueError):
+    except RecursionError, ValueError:
         content = None  # The strict parser below names the duplicate key or the limit.
     is_lenient = content is not None and not is_drop_in
     try:

@@ -86,7 +86,7 @@ def query_version(program: str) -> int | None:
         result = subprocess.run(  # noqa: S603  # the node's own kubelet, which root runs anyway
             [program, "--version"], capture_output=True, text=True, timeout=10, check=False
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return None
     return _parse(result.stdout)
 
