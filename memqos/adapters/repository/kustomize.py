@@ -13,7 +13,7 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from itertools import islice
 from threading import Event
@@ -58,7 +58,6 @@ def render_kustomization(
     charts: Sequence[Sequence[bytes] | None] = (),
     *,
     loads_any_file: bool = False,
-    private_files: Iterable[str] = (),
 ) -> bytes:
     """Return the output of ``kustomize build``, with an origin annotation on each object.
 
@@ -67,7 +66,6 @@ def render_kustomization(
         stop: Set to abandon the build.
         charts: The objects for each entry of ``helmCharts``, or None if they are unknown.
         loads_any_file: Whether it may load a file from another directory of the repository.
-        private_files: The opened paths of the files whose content it must not get.
 
     Raises:
         RenderError: It is unsafe or invalid, needs a download or is a template, or Kustomize
@@ -80,8 +78,6 @@ def render_kustomization(
         return b""
     with open_workspace(kustomization.root, stop) as workspace:
         _copy_inputs(kustomization, workspace)
-        for path in private_files:
-            workspace.replace_text(path, "")
         _rewrite(kustomization, workspace, charts, loads_any_file=loads_any_file)
         copied_directory = workspace.locate(kustomization.real)
         _check_copy(workspace, copied_directory)

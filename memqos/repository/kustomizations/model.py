@@ -48,7 +48,6 @@ class Inputs:
         paths: The real paths of the files and directories.
         manifests: Those of `paths` that are files with resources or patches.
         files: The real path of each file to copy, including kustomizations, by its opened path.
-        secret_files: The opened paths of those that a ``secretGenerator`` reads.
         missing: The opened paths that do not exist, each with its use.
         linked_bases: The bases that Kustomize reaches through a link, by their opened paths.
         patches: The patches, in the order in which they are applied, by the file and JSON path of
@@ -59,7 +58,6 @@ class Inputs:
     paths: set[str] = Factory(set)
     manifests: set[str] = Factory(set)
     files: dict[str, str] = Factory(dict)
-    secret_files: set[str] = Factory(set)
     missing: set[tuple[str, Use]] = Factory(set)
     linked_bases: dict[str, Kustomization] = Factory(dict)
     patches: dict[tuple[str, str], Patch] = Factory(dict)
@@ -70,7 +68,6 @@ class Inputs:
         self.paths |= other.paths
         self.manifests |= other.manifests
         self.files |= other.files
-        self.secret_files |= other.secret_files
         self.missing |= other.missing
         self.linked_bases |= other.linked_bases
         self.patches |= other.patches

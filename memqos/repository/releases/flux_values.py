@@ -14,7 +14,7 @@ from memqos.formats.fields import list_at, lookup, text_at
 from memqos.formats.helm_values import Parameter, value_at
 from memqos.manifests.kinds import DATA_KINDS
 from memqos.manifests.names import PLACEHOLDER
-from memqos.repository.files.facts import Facts, Ignored
+from memqos.repository.files.facts import Facts
 from memqos.repository.releases.model import (
     Declaration,
     Layer,
@@ -28,7 +28,12 @@ from memqos.repository.releases.placeholders import (
     yaml_without_variables,
 )
 from memqos.repository.releases.references import References, without_hash
-from memqos.repository.releases.secrets import has_plain_values, secret_text
+from memqos.repository.releases.secrets import (
+    has_plain_values,
+    is_example,
+    is_from_ignored_file,
+    secret_text,
+)
 from memqos.repository.releases.value_fields import (
     reference_errors,
 )
@@ -83,7 +88,9 @@ def _find_secret(
         secret = references.find(entry, item)
     except OutOfScopeError:  # An example often stands beside the encrypted Secret.
         return None
-    return secret if secret and _is_stated(entry, secret, facts) else None
+    if secret is None or is_example(secret, item, references):
+        return None
+    return secret if _is_stated(entry, secret, facts) else None
 
 
 def _is_stated(entry: object, secret: Declaration, facts: Facts) -> bool:
@@ -91,7 +98,7 @@ def _is_stated(entry: object, secret: Declaration, facts: Facts) -> bool:
     text = _text_without_variables(entry, secret)
     if text is None or not (text_at(entry, "targetPath") or has_plain_values(text)):
         return False
-    return not facts[Ignored(secret.file, secret.provenance.root)]
+    return not is_from_ignored_file(secret, text, facts)
 
 
 def gets_variables(entry: object, holder: Declaration) -> bool:

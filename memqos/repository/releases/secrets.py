@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import base64
+import re
 
 from memqos.errors import InputError
 from memqos.formats.fields import has_ciphertext, is_ciphertext, lookup
 from memqos.formats.helm_values import parse_values
-from memqos.repository.files.facts import Facts, Ignored
-from memqos.repository.kustomizations.model import Kustomization
+from memqos.repository.files.facts import Facts, File, Ignored, text_of
+from memqos.repository.releases.model import Declaration
+from memqos.repository.releases.references import References
+
+
+# A word in a path such as "apps/secret.example.yaml" or "docs/samples/db.yaml".
+_EXAMPLE = re.compile(r"example|sample|template", re.IGNORECASE)
 
 
 def secret_text(secret: object, key: str) -> str | None:
@@ -35,12 +41,24 @@ def has_plain_values(text: str) -> bool:
         return False
 
 
-def ignored_secret_files(source: Kustomization, facts: Facts) -> list[str]:
-    """Return the files of a ``secretGenerator`` that only this work tree has.
-
-    They count as missing, so that a laptop gives the same answer as CI, and shows none of them.
-    """
-    files = sorted(source.inputs.secret_files)
-    questions = [Ignored(source.inputs.files[path], source.root) for path in files]
+def is_from_ignored_file(secret: Declaration, text: str, facts: Facts) -> bool:
+    """Return whether only this work tree has a Secret, or the file from which it got some text."""
+    root = secret.provenance.root
+    questions = [Ignored(name, root) for group in secret.files for name in group]
     facts.require(questions)
-    return [path for path, question in zip(files, questions, strict=True) if facts[question]]
+    ignored = {question.path for question in questions if facts[question]}
+    files = (File(name, root) for name in sorted(ignored))
+    return secret.file in ignored or any(text in text_of(file, facts) for file in files)
+
+
+def is_example(secret: Declaration, release: Declaration, references: References) -> bool:
+    """Return whether a Secret probably only shows what someone must create in the cluster."""
+
+    def is_deployed(item: Declaration) -> bool:
+        routes = (each.provenance.route for each in references.as_deployed(item))
+        return bool(item.provenance.source_files) or any(route.names for route in routes)
+
+    if is_deployed(secret):
+        return False
+    words = set(_EXAMPLE.findall(secret.file)) - set(_EXAMPLE.findall(release.file))
+    return is_deployed(release) or bool(words)

@@ -214,3 +214,41 @@ def test_failed_release_names_its_template():
     assert (
         "charts/shop/templates/web.yaml:1" in result.json["findings"][0]["evidence"]["diagnosis"]
     )
+
+
+@pytest.mark.parametrize(
+    ("file", "has_kustomization"),
+    [("apps/secret.yaml", True), ("docs/secret.yaml", True), ("apps/secret.example.yaml", False)],
+)
+def test_secret_that_nothing_deploys_is_scope(file, has_kustomization):
+    deploy()
+    write_files({file: secret(**encoded(VALUES))})
+    if has_kustomization:
+        write_files({"apps/kustomization.yaml": "resources: [release.yaml]"})
+
+    result = plan()
+
+    assert (result.code, limits(result), lacks_values(result)) == (0, {"web": 100}, True)
+
+
+def test_secret_of_another_deployed_folder_counts():
+    deploy()
+    write_files({"apps/kustomization.yaml": "resources: [release.yaml]"})
+    write_files({"samples/secret.yaml": secret(**encoded(VALUES))})
+    write_files({"flux.yaml": to_yaml(flux_folder("apps"), flux_folder("samples", "samples"))})
+
+    assert limits(plan()) == {"web": 300}
+
+
+def test_kustomize_still_gets_a_file_that_git_ignores():
+    deploy()
+    source = {"kind": "Secret", "name": "values", "fieldPath": "data.SITE"}
+    target = {"select": {"kind": "HelmRelease"}, "fieldPaths": ["spec.chart.spec.sourceRef.name"]}
+    generate(
+        "SITE=shop",
+        secretGenerator=[{"name": "values", "envs": ["private.yaml"]}],
+        replacements=[{"source": source, "targets": [target]}],
+    )
+    ignore("private.yaml")
+
+    assert plan().code == 0
