@@ -23,21 +23,31 @@ from memqos.repository.state import Rendering
 from memqos.repository.targets import Target
 
 
-# A line that can decide a size, once its variables are replaced.
-_SIZE_LINE = re.compile(
+# A field that can decide a size, once its variables are replaced.
+_SIZE_FIELD = re.compile(
     r"""
-    (?i:memory|heap|\bmem|\bresources)(?i:[_-]?(?:size|limit|request|preset|mb))?["']?\ *[:=]
+    (?i:memory|heap|\bmem|\bresources)(?i:[_-]?(?:size|limit|request|mb))?["']?\ *[:=]
     | \b(?:cpu|limits?|requests?|sizeLimit|enabled)["']?:   # "enabled" can add a pod
+    | (?i:size|preset)["']?:\ *["']?[a-z]                   # size: large
     | -Xm[sx] | -space-size
-    | (?<![\w.-])[0-9.]+(?:[KMGT]i?B?|[kmg])(?![\w.-])      # 512m or 900MiB, but not web-5g.test
     """,
     re.VERBOSE,
 )
-# These have a unit like that of memory: "storage: 10Gi" or "interval: 5m".
-_OTHER_QUANTITY = re.compile(r"""(?:storage|[iI]nterval|[tT]imeout)["']?:""")
+# 512m or 900MiB, but not web-5g.test
+_QUANTITY = re.compile(r"(?<![\w.-])[0-9.]+(?:[KMGT]i?B?|[kmg])(?![\w.-])")
+# These have a unit like that of memory: "storage: 10Gi", "body-size: 50m" or "interval: 5m".
+_OTHER_QUANTITY = re.compile(r"""(?:storage|\bsize|[iI]nterval|[tT]imeout)["']?:""")
+# A line can have several fields, as in {enabled: true, host: "${HOST}"}.
+_FIELD_END = re.compile(r"\n|, ")
 _COMMENT = re.compile(r"(?<!\S)#.*")
 # The fields with which a deployer in the folder selects other sizes.
-_SELECTING_FIELDS = (("path",), ("components",), ("valuesFrom",), ("chart", "spec", "valuesFiles"))
+_SELECTING_FIELDS = (
+    ("path",),
+    ("components",),
+    ("valuesFrom",),
+    ("chart", "spec", "chart"),
+    ("chart", "spec", "valuesFiles"),
+)
 
 
 def with_build_failures(problems: list[Problem], state: Rendering, facts: Facts) -> list[Problem]:
@@ -47,25 +57,32 @@ def with_build_failures(problems: list[Problem], state: Rendering, facts: Facts)
         return problems
     facts.require(file for target in failures for file in _files_of(target))
     namespaces = _namespaces_that_matter(state)
-    failures = {
-        target: problem
-        for target, problem in failures.items()
-        if target.namespace in namespaces or _variables_matter(target, namespaces, state, facts)
-    }
-    # A workload with a variable is no template once Kustomize is installed, so do not advise the
-    # user to render and exclude it.
-    waiting = {
-        file
-        for target, problem in failures.items()
-        if isinstance(problem.error, MissingDependencyError)
-        for file in target.manifest_files
-    }
+    real = state.inventory.paths.real
+    # In these files, a variable has kept a pod from being checked.
+    blocked = (
+        item.subject for item in problems if item.cause in (Cause.TEMPLATE, Cause.UNKNOWN_SIZE)
+    )
+    blocked_files = {real(subject.file) for subject in blocked if subject}
+    reported = []
+    waiting: set[str] = set()
+    for target, failure in failures.items():
+        lacks_program = isinstance(failure.error, MissingDependencyError)
+        variables = target.provenance.route.variables
+        has_values = variables is not None and any(variables.values.values())
+        if (
+            (has_values and not blocked_files.isdisjoint(target.manifest_files))
+            or target.namespace in namespaces
+            or _variables_matter(target, namespaces, state, facts)
+        ):
+            reported.append(failure)
+            waiting.update(target.manifest_files if lacks_program else ())
 
     def is_waiting(problem: Problem) -> bool:
+        """Do not advise excluding a workload that is no template once Kustomize is installed."""
         file = problem.subject.file if problem.subject else ""
-        return problem.cause is Cause.TEMPLATE and state.inventory.paths.real(file) in waiting
+        return problem.cause is Cause.TEMPLATE and real(file) in waiting
 
-    return [*filterfalse(is_waiting, problems), *failures.values()]
+    return [*filterfalse(is_waiting, problems), *reported]
 
 
 def _namespaces_that_matter(state: Rendering) -> set[str]:
@@ -85,27 +102,28 @@ def _variables_matter(
     if variables is None:
         return False
     texts = (_COMMENT.sub("", text_of(file, facts)) for file in _files_of(target))
-    lines = {line for text in texts for line in text.split("\n") if "${" in line}
+    fields = {field for text in texts for field in _FIELD_END.split(text) if "${" in field}
     real = state.inventory.paths.real
     own = (item for item in state.declarations if real(item.file) in target.manifest_files)
     try:
         return _selects_sizes(own, variables) or any(
-            _changes_size(line, variables, namespaces) for line in lines
+            _changes_size(field, variables, namespaces) for field in fields
         )
-    except InputError:  # A line grows too much to judge it.
+    except InputError:  # A field grows too much to judge it.
         return True
 
 
-def _changes_size(line: str, variables: Variables, namespaces: set[str]) -> bool:
-    substituted = variables.substitute(line).text
+def _changes_size(field: str, variables: Variables, namespaces: set[str]) -> bool:
+    substituted = variables.substitute(field).text
     if any(map(variables.leaves_undefined, variables_in_sizes([substituted]))):
         return True
-    if substituted == line:  # Only the cluster has its variables.
+    if substituted == field:  # Only the cluster has its variables.
         return False
     key, _, value = substituted.partition(":")
     if key.lower().endswith("namespace"):
-        return value.strip(" \r\"'") in namespaces
-    return bool(_SIZE_LINE.search(substituted)) and not _OTHER_QUANTITY.search(line)
+        return value.strip(" \r\"'}") in namespaces
+    has_quantity = _QUANTITY.search(substituted) and not _OTHER_QUANTITY.search(field)
+    return bool(has_quantity or _SIZE_FIELD.search(substituted))
 
 
 def _selects_sizes(deployers: Iterable[Declaration], variables: Variables) -> bool:

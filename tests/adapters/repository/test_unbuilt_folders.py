@@ -45,18 +45,29 @@ def only_helm(tmp_path, monkeypatch, renderers):  # noqa: ARG001 - it puts Helm 
     monkeypatch.setenv("PATH", str(tmp_path))
 
 
+AT_PATH = {
+    "kind": "ConfigMap",
+    "name": "values",
+    "valuesKey": "size",
+    "targetPath": "web.resources.limits.memory",
+}
 WITH_SIZES = {
     "workload": deployment("'${SIZE}'"),
     "values": to_yaml(helm_release(values=limit("${SIZE}"))),
     "default": to_yaml(helm_release(values=limit("${OTHER:=512m}"))),
     "undefined": to_yaml(helm_release(values=limit("${OTHER}"))),
     "number": to_yaml(helm_release(values={"heapSize": "${NUMBER}"})),
-    "config-map": to_yaml(config_map("values", size="${SIZE}")),
+    "config-map": to_yaml(
+        config_map("values", size="${SIZE}"), helm_release(valuesFrom=[AT_PATH])
+    ),
     "name-of-values": to_yaml(helm_release(valuesFrom=[{"kind": "Secret", "name": "${WORD}"}])),
     "custom-resource": custom_resource(spec=limit("${NUMBER}")),
     "go": with_variable("GOMEMLIMIT", "${NUMBER}Mi"),
     "java": with_variable("JAVA_TOOL_OPTIONS", "-Xmx${NUMBER}Gi"),
     "child": to_yaml(flux_folder("more", "more", postBuild={"substitute": {"A": "${SIZE}"}})),
+    "preset": to_yaml(helm_release(values={"size": "${WORD}"})),
+    "chart": to_yaml(helm_release(path="./charts/${WORD}")),
+    "replicas-of-workload": deployment().replace("spec:\n", "spec:\n  replicas: ${NUMBER}\n", 1),
     "path-of-child": to_yaml(flux_folder("more/${WORD}", "more")),
 }
 WITHOUT_SIZES = {
@@ -64,6 +75,8 @@ WITHOUT_SIZES = {
     "host-in-values": to_yaml(helm_release(values={"host": "requests.${DOMAIN}"})),
     "replicas": to_yaml(helm_release(values={"replicas": "${NUMBER}"})),
     "volume": custom_resource(spec={"storage": "${NUMBER}Gi", "interval": "${SIZE}"}),
+    "size-of-volume": to_yaml(helm_release(values={"persistence": {"size": "${NUMBER}Gi"}})),
+    "one-line": custom_resource() + 'ingress: {enabled: true, host: "web.${DOMAIN}"}',
     "comment": deployment() + "# memory: ${SIZE}\n",
     "namespace": to_yaml(helm_release(targetNamespace="${WORD}")),
 }
@@ -120,3 +133,11 @@ def test_excluding_the_file_that_breaks_the_build_finds_the_mistake():
     write_files({".memqos.yaml": "exclude: [apps/second.yaml]"})
 
     assert [code for code, _, _ in errors(plan())] == ["limit-below-page"]
+
+
+@pytest.mark.usefixtures("only_helm")
+def test_variable_that_a_chart_takes_for_a_size_asks_for_kustomize():
+    write_folder(to_yaml(helm_release(values={"ram": "${NUMBER}"})))
+    write_files({"charts/shop/templates/web.yaml": deployment("{{ .Values.ram }} ")})
+
+    assert len(unchecked(plan("--allow-empty"))) == 1
