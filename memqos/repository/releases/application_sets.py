@@ -51,7 +51,7 @@ def generate(spec: object, files: RepositoryFiles) -> tuple[list[Any], Any]:
     results = [_elements(generator, files, filler) for generator in list_at(spec, "generators")]
     elements = list(islice(chain.from_iterable(filter(None, results)), _MAX_ELEMENTS + 1))
     if len(elements) > _MAX_ELEMENTS:
-        raise InputError(f"it has more than {_MAX_ELEMENTS:,} elements, which is memqos' limit")
+        raise InputError(f"memqos checks at most {_MAX_ELEMENTS:,} elements. Split the set")
     template = lookup(spec, "template")
     stated = [
         without_parameters(map_strings(template, partial(filler.fill_in, element)))

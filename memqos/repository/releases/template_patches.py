@@ -30,6 +30,7 @@ _INDENT = re.compile(r"indent +([0-9]{1,3})\b")
 _HELM_SETTING = re.compile(
     r"""\b(?:helm|chart)["']? *:|^ *(?:- +)?(?:(?:spec|sources?): *)?\{\{""", re.MULTILINE
 )
+_NAMESPACE = re.compile(r"""\bnamespace["']? *:""")
 _CHART_LOCATION = re.compile(r"""\b(?:sources|repoURL|path|targetRevision)["']? *:""")
 
 
@@ -49,10 +50,16 @@ def can_set_release(patch: str, *, has_releases: bool) -> bool:
     return bool(_HELM_SETTING.search(rest) or (has_releases and _CHART_LOCATION.search(rest)))
 
 
+def can_set_namespace(patch: str) -> bool:
+    """Return whether a patch can move the objects of an Application to another namespace."""
+    return _NAMESPACE.search(effective_part(patch)) is not None
+
+
 def _without_fields(text: str, keys: Collection[str]) -> str:
     """Drop the comments, and the lines that have one of the keys or are below one."""
     kept = []
     dropped_column = None
+    awaits_value = False  # The previous line is only a key.
     for line in text.splitlines():
         content = line.strip()
         if not content or content.startswith("#"):
@@ -60,7 +67,10 @@ def _without_fields(text: str, keys: Collection[str]) -> str:
         indentation, key = _LINE_START.findall(line)[0]
         indent = _INDENT.search(line) if content.startswith("{{") else None
         column = parse_int(indent[1]) if indent else len(indentation)
-        if dropped_column is None or column <= dropped_column:
+        # The items of a list can be in the column of its key.
+        is_value = awaits_value and content.startswith("{{") and column == dropped_column
+        awaits_value = content.endswith(":")
+        if dropped_column is None or (column <= dropped_column and not is_value):
             dropped_column = column if key in keys else None
         if dropped_column is None:
             kept.append(line)

@@ -179,7 +179,7 @@ def _correct_deployer(case: Case) -> Advice:
 
 
 def _move_to_template(_case: Case) -> Advice:
-    return fix("Set the chart and its values in spec.template instead, or accept this finding.")
+    return fix("Set that in spec.template instead, or accept this finding.")
 
 
 def _define_variable(_case: Case) -> Advice:
@@ -254,7 +254,9 @@ _EXPLANATIONS = {
     ),
     Cause.DEPLOYMENT: _Explanation(_correct_deployer, "that build failed"),
     Cause.TEMPLATE_PATCH: _Explanation(
-        _move_to_template, for_release="memqos cannot apply its templatePatch"
+        _move_to_template,
+        "its templatePatch can set a namespace that has a LimitRange or a quota",
+        "memqos cannot apply its templatePatch",
     ),
     Cause.UNDEFINED_VARIABLE: _Explanation(_define_variable),
     Cause.INVALID_OUTPUT: _Explanation(_correct_object, reason=Cause.INVALID_RELEASE),

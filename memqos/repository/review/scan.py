@@ -39,6 +39,7 @@ from memqos.repository.review.sources import (
 )
 from memqos.repository.review.unapplied_edits import (
     UnappliedEdits,
+    patched_namespaces,
     size_gaps,
     unapplied_edits,
     without_policies_of_other_folders,
@@ -95,6 +96,7 @@ def review(state: Rendering, checks: Checks, facts: Facts) -> Scan:
     inventory = state.inventory
     problems, loaded_templates = _without_templates_of_charts(state, facts)
     problems = with_build_failures(problems, state, facts)
+    problems += patched_namespaces(state)
     problems = for_each(partial(_with_line, facts), distinct_problems(problems))
     unapplied = unapplied_edits(state, facts)
     rendered = _rendered_manifests(state, facts)

@@ -16,17 +16,20 @@ from typing import NamedTuple
 from attrs import evolve
 
 from memqos.errors import MemqosError
-from memqos.formats.fields import lookup
+from memqos.formats.fields import lookup, text_at
 from memqos.formats.helm_values import parse_values
 from memqos.manifests.definitions import without_distant_policies
 from memqos.manifests.gitops import DEPLOYER_NAMES, DeployerPatch, read_patch, unknown_patch
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.reporting.findings import Finding, Location
+from memqos.repository.files.errors import Cause
 from memqos.repository.files.facts import Facts, File, text_of
 from memqos.repository.files.paths import Paths, parents_of
 from memqos.repository.kustomizations.edits import Edits
+from memqos.repository.problems import Identity, Problem
 from memqos.repository.releases.argo_folders import kustomize_edits
 from memqos.repository.releases.source_paths import matching_folders
+from memqos.repository.releases.template_patches import can_set_namespace
 from memqos.repository.report.gaps import unapplied_patch
 from memqos.repository.search.inventory import Inventory
 from memqos.repository.state import Rendering
@@ -80,6 +83,19 @@ def size_gaps(
         is_own_root = item.path == "." and any(patch.words & names for patch in patches)
         if patches and (item.is_local or is_own_root):
             yield unapplied_patch(item.deployer, item.subject, item.location, item.path)
+
+
+def patched_namespaces(state: Rendering) -> Iterator[Problem]:
+    """Yield each ApplicationSet whose ``templatePatch`` may bring a pod and a policy together."""
+    if not any(item.policies for item in (state.plain, *state.manifests.values())):
+        return
+    unrendered = {item.release for item in state.problems if item.cause is Cause.TEMPLATE_PATCH}
+    for item in dict.fromkeys(step.deployer for step in state.followed):
+        if item not in unrendered and can_set_namespace(
+            text_at(item.body, "spec", "templatePatch")
+        ):
+            message = "memqos does not run that template"
+            yield Problem.of(Cause.TEMPLATE_PATCH, message, Identity.of_object(item))
 
 
 def _of_deployer(

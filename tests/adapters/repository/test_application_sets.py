@@ -7,7 +7,14 @@ from pathlib import Path
 import pytest
 
 from tests.support.gitops import application, application_set, chart_at, limit, to_yaml
-from tests.support.repositories import deployment, limits, plan, unrendered, write_files
+from tests.support.repositories import (
+    deployment,
+    limit_range,
+    limits,
+    plan,
+    unrendered,
+    write_files,
+)
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]
@@ -167,3 +174,15 @@ def test_template_patch_that_only_ignores_differences_leaves_a_folder_checked():
     result = plan()
 
     assert (result.code, "unknown-kinds" in skipped(result)) == (0, False)
+
+
+@pytest.mark.parametrize("has_policy", [False, True])
+def test_template_patch_that_sets_the_namespace_matters_only_beside_a_policy(has_policy):
+    patch = "spec:\n  destination:\n    namespace: {{ .name }}\n"
+    deploy(application("{{ .name }}"), ELEMENTS, goTemplate=True, templatePatch=patch)
+    write_files({"policy.yaml": limit_range("1Gi")} if has_policy else {})
+
+    result = plan()
+
+    assert list(unrendered(result).values()) == (["template-patch"] if has_policy else [])
+    assert limits(result) == {"a": 100, "b": 100}

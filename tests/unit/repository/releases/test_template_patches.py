@@ -16,6 +16,7 @@ SYNC = "spec:\n  syncPolicy:\n    automated: {prune: {{ .prune }}}\n"
         ("{{/* helm:\n chart: */}}\n{{ $a := .b }}\n# helm: a\n" + SYNC, False, False),
         ("metadata:\n  labels:\n    chart: a\n    {{ $key }}: {{ $value }}", False, False),
         ("spec:\n  ignoreDifferences:\n  - path: a\n{{ toYaml .a | indent 4 }}", False, False),
+        ("spec:\n  ignoreDifferences:\n  {{- toYaml .a | nindent 2 }}", False, False),
         ("spec:\n  destination:\n    namespace: {{ .a }}", False, False),
         ("spec:\n  source:\n    kustomize:\n      images:\n      - {{ .a }}", False, False),
         ("spec:\n  source:\n    path: {{ .a }}", False, True),
