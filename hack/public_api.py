@@ -47,7 +47,8 @@ MEMBERS = {
     "Segment": "name start end size_bytes",
     "Selection": "victim scored tied strict error",
     "TalosRules": "version default_trigger has_qos_variables has_class_ordering "
-    "spares_zero_scores needs_both_expressions ignored_classes legacy_cel warning",
+    "spares_zero_scores needs_both_expressions ignored_classes legacy_cel warning "
+    "has_size_rates ranks_own_workloads lax_loops",
     "TriggerResult": "fires clauses error",
     # Reports
     "Advice": "type explanation steps side_effects condition annotation alternative edits",

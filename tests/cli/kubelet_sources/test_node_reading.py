@@ -334,8 +334,8 @@ NEW_POLICY = "apiVersion: v1alpha1\nkind: OOMConfig\nstrictCgroupClassOrdering: 
     [
         ("plan-cgroups --kubelet-config", OLD_CONFIG, "kubelet", "1.37"),
         ("validate-checkpoint --kubelet-config", OLD_CONFIG, "kubelet", "1.37"),
-        ("list-killable --protect */*", (EXAMPLES / "ci/pods.yaml").read_text(), "talos", "1.14"),
-        ("check-oom-config", NEW_POLICY, "talos", "1.14"),
+        ("list-killable --protect */*", (EXAMPLES / "ci/pods.yaml").read_text(), "talos", "1.15"),
+        ("check-oom-config", NEW_POLICY, "talos", "1.15"),
     ],
     ids=["plan", "validate", "killable", "oom-config"],
 )
