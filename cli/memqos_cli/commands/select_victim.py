@@ -7,10 +7,12 @@ from functools import partial
 from typing import Any
 
 import click
+from attrs import evolve
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint.access import read_pod_names
 from memqos.adapters.node.kubelet.service.node_name import read_node_name
+from memqos.adapters.node.talos_release import read_oom_release
 from memqos.adapters.oom.reader import select_host_victim
 from memqos.oom.candidates import Guards
 from memqos_cli.options.common import cgroup_root_option, snapshot_options, verbosity_options
@@ -61,7 +63,7 @@ def command(
       talosctl cgroups --preset memory | memqos select-victim --root -
     """
     require_one_stdin(*filenames, policy.config)
-    config = policy.require(output.format)
+    config = evolve(policy, talos=policy.talos or read_oom_release(host)).require(output.format)
     pod_names = {**read_pod_names(host)}
     if filenames:
         pod_names |= load_pod_names(filenames, read_node_name(host))

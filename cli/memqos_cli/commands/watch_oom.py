@@ -12,12 +12,14 @@ import click
 from attrs import evolve
 
 from memqos.adapters.fs.host import Host
+from memqos.adapters.node.talos_release import read_oom_release
 from memqos.adapters.oom.watch_loop import reload_config, watch
 from memqos.adapters.oom.watcher import PATHS, Watcher, find_mount
 from memqos.adapters.process import SignalClock, lock_memory, notify
 from memqos.base.versions import DEFAULT_TALOS
 from memqos.oom.candidates import Guards
 from memqos.oom.handler import trigger_status
+from memqos.oom.talos_versions import talos_rules
 from memqos_cli.exit_codes import BY_STATUS
 from memqos_cli.options.common import cgroup_root_option, live_root_option, verbosity_options
 from memqos_cli.options.file_checks import require_distinct_files
@@ -87,14 +89,17 @@ def command(
     context.call_on_close(partial(gc.set_threshold, *gc.get_threshold()))
     gc.set_threshold(700, 10, 10)
     clock = context.with_resource(SignalClock())
-    policy = evolve(policy, talos=DEFAULT_TALOS)  # do not emulate bugs of older Talos versions
+    # The node's release decides only which cgroups are candidates. The bugs of older releases are
+    # not emulated, because they would ignore an expression, or kill a cgroup that scores 0.
+    node_rules = talos_rules(read_oom_release(host) or DEFAULT_TALOS)
+    policy = evolve(policy, talos=DEFAULT_TALOS)
     config = policy.require()
     prefix = "" if policy.config is None else f"{policy.config}: "
     for item in config.notes:
         note(prefix + note_text(item), always=item.is_essential)
     watcher = Watcher(
         mount=find_mount(host, cgroup_root, kill=kill),
-        detect=detect,
+        detect=lambda paths: detect(paths).for_talos(node_rules),
         config=config,
         guards=guards,
         kill=kill,

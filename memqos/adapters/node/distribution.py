@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import re
-
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.memory import read_kernel
 from memqos.adapters.node.records import DISTRIBUTION_RECORD
+from memqos.adapters.node.talos_release import read_talos_release
 from memqos.base.distributions import DISTRIBUTIONS, MARKERS, Distribution, recognize
 from memqos.base.versions import TalosVersion, match_talos_version
 from memqos.kubelet.config import KubeletConfig
@@ -25,8 +24,6 @@ def read_distribution(host: Host) -> Distribution:
 
 def read_talos_version(host: Host, config: KubeletConfig | None) -> TalosVersion | None:
     """Return the Talos release that a node runs, or else that of the installer in `config`."""
-    # `PRETTY_NAME="Talos (v1.12.3)"`
-    name = re.search(r'(?m)^PRETTY_NAME="Talos \((.*)\)"', host.find_text("etc/os-release"))
-    if name:
-        return match_talos_version(name[1])
+    if release := read_talos_release(host):
+        return match_talos_version(release)
     return config.source.talos_version if config else None

@@ -27,6 +27,7 @@ from memqos.adapters.node.cgroup.tree import (
     reject_empty_files,
     require_cgroups,
 )
+from memqos.adapters.node.talos_release import read_oom_release
 from memqos.cgroup.paths import is_kubepods
 from memqos.cgroup.tree import CgroupTree, TreeFiles
 from memqos.errors import HostIOError, InputError
@@ -59,8 +60,8 @@ def select_node_victim(
 
     Args:
         root: The node's root directory or snapshot; this machine by default.
-        config: An `OOMConfig`, or its document as text or a mapping. None means the defaults of
-            the newest Talos.
+        config: An `OOMConfig`, or its document as text or a mapping. None means Talos' defaults.
+            Unless it is an `OOMConfig`, it follows the release that the node shows, if any.
 
     Returns:
         The victim, if there is one, and the score and eligibility of every candidate.
@@ -70,9 +71,10 @@ def select_node_victim(
         InputError: The configuration is invalid, or the cgroup layout is ambiguous.
         TypeError: An argument has the wrong type.
     """
+    host = open_host(root)
     if config is None or isinstance(config, (str, Mapping)):
-        config = parse_oom_config(config)
-    return select_host_victim(open_host(root), config)
+        config = parse_oom_config(config, talos=read_oom_release(host))
+    return select_host_victim(host, config)
 
 
 def select_host_victim(
