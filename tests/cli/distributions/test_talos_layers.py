@@ -75,5 +75,25 @@ def test_new_revision_of_the_first_layer_is_not_previewed_as_a_patch(tmp_path: P
         tmp_path, [SHARED, CONTROL_PLANE], "plan-cgroups", "--diff", tmp_path / "new.yaml"
     )
 
+    assert [item["code"] for item in result.json["findings"]] == ["reserved-memory-invalid"]
+
+
+@pytest.mark.parametrize(("role", "code"), [(WORKER, 1), (CONTROL_PLANE, 0)])
+def test_patches_apply_to_a_new_revision_of_the_first_layer(
+    tmp_path: Path, role: str, code: int
+) -> None:
+    (tmp_path / "new.yaml").write_text(SHARED + "      maxPods: 50\n")
+
+    result = run(tmp_path, [SHARED, role], "plan-cgroups", "--diff", tmp_path / "new.yaml")
+
+    assert result.code == code
+
+
+def test_revision_is_refused_if_several_layers_have_the_version(tmp_path: Path) -> None:
+    (tmp_path / "new.yaml").write_text(SHARED)
+
+    result = run(
+        tmp_path, [VERSION, SHARED, WORKER], "plan-cgroups", "--diff", tmp_path / "new.yaml"
+    )
+
     assert result.code == 3
-    assert "talosctl machineconfig patch" in result.err
