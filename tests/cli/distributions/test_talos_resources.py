@@ -204,6 +204,26 @@ def test_documents_must_fit_the_node(node: Path, patch: str, expected: list[str]
     assert all(item["location"]["file"].endswith("layer-1.yaml") for item in result["findings"])
 
 
+@pytest.mark.parametrize(
+    ("patches", "expected"),
+    [
+        ([limit("75%")], REJECTED),
+        ([installer(15), limit("75%")], REJECTED),
+        ([partition("0-1", "system")], REJECTED),
+        ([limit("75%"), DELETE], []),
+    ],
+)
+def test_older_node_rejects_the_documents(
+    node: Path, patches: list[str], expected: list[str]
+) -> None:
+    (node / "etc/os-release").write_text('ID=talos\nPRETTY_NAME="Talos (v1.14.9)"\n')
+    (node / "var/lib/kubelet/cpu_manager_state").unlink()
+
+    result = report(node.parent, [WORKER, *patches], "validate-checkpoint", "--root", node)
+
+    assert errors(result) == expected
+
+
 def test_checkpoint_must_not_assign_a_cpu_that_talos_reserves(node: Path) -> None:
     result = report(node.parent, [WORKER, partition("1-2")], "validate-checkpoint", "--root", node)
 

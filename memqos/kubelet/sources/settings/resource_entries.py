@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
+from memqos.base.versions import TalosFeature, TalosVersion, talos_has
 from memqos.errors import InputError
 from memqos.formats.cpu_list import parse_cpu_list
 from memqos.formats.talos_sizes import parse_talos_percentage, parse_talos_size
@@ -98,6 +99,18 @@ def merge_entries(
         faults += _invalid_values(merged)
         faults += () if is_partial else _missing_values(merged)
     return _resources(merged, default_reserved_bytes, tuple(faults))
+
+
+def reject_documents(entries: Iterable[Entry], release: TalosVersion) -> Iterator[Entry]:
+    """Yield a flawed entry for each remaining document, if a node's `release` lacks its kind."""
+    if talos_has(release, TalosFeature.WORKLOAD_RESOURCES):
+        return
+    documents = {entry.keys: entry for entry in entries if len(entry.keys) == 1}
+    flaw = Flaw(
+        f"the kind is unknown to the node's Talos 1.{release[1]}",
+        "Upgrade the node to Talos 1.15 or later first, or remove the document.",
+    )
+    yield from (entry._replace(flaw=flaw) for entry in documents.values() if not entry.is_deletion)
 
 
 def _resources(
