@@ -7,7 +7,8 @@ import json
 from attrs import evolve
 
 from memqos.base.distributions import TALOS
-from memqos.kubelet.config import may_be_static
+from memqos.formats.fields import lookup
+from memqos.kubelet.config import KubeletConfig, may_be_static
 from memqos.kubelet.sources.flags.conversion import flag_name, format_flag
 from memqos.kubelet.talos_resources import PODS_LIMIT, WORKLOAD_KIND
 from memqos.placement.platforms import current_reservation
@@ -39,6 +40,8 @@ def place_reservation(advice: Advice, change: ReservationChange, site: Site) -> 
     setting, value, distribution = change.name, change.value, site.distribution
     if site.config and site.config.source.talos_resources.pods_limit and setting != "evictionHard":
         return _place_beside_pods_limit(advice, change)
+    if setting == "systemReserved" and value is None and _uses_reserved_memory(site.config):
+        return _place_in_workload_document(advice, change)
     place, steps = where_to_set(setting, site), list(advice.steps)
     effects = [*advice.side_effects, _effect(change)]
     text = advice.explanation
@@ -100,6 +103,27 @@ def _place_beside_pods_limit(advice: Advice, change: ReservationChange) -> Advic
         )
     explanation = f"{advice.explanation} {place}"
     return evolve(advice, explanation=explanation, side_effects=tuple(effects), setting=None)
+
+
+def _uses_reserved_memory(config: KubeletConfig | None) -> bool:
+    """Return whether Talos' ``reserved.memory`` is in effect, and can be changed by itself."""
+    if config is None or may_be_static(config) or "systemReserved" in config.source.flag_fields:
+        return False
+    stated = lookup(config.source.talos_settings, "systemReserved", "memory")
+    return bool(config.source.talos_resources.reserved_bytes) and not stated
+
+
+def _place_in_workload_document(advice: Advice, change: ReservationChange) -> Advice:
+    place = (
+        "On this node, systemReserved gets its memory from reserved.memory in the "
+        f"{WORKLOAD_KIND}, so change that field."
+    )
+    return evolve(
+        advice,
+        explanation=f"{advice.explanation} {place}",
+        side_effects=(*advice.side_effects, _effect(change)),
+        setting=None,
+    )
 
 
 def _effect(change: ReservationChange) -> str:

@@ -246,3 +246,34 @@ def test_advice_about_a_reservation_changes_the_limit_instead(
 
     assert f"{direction} kubepods.memory.limit" in advice.explanation
     assert "extraConfig" not in advice.explanation
+
+
+@pytest.mark.parametrize(
+    ("patch", "is_in_effect"), [("", True), (fields("systemReserved: {memory: 1Gi}"), False)]
+)
+def test_advice_names_reserved_memory_if_it_is_in_effect(patch: str, is_in_effect: bool) -> None:
+    site = site_of(parse_kubelet(WORKER + resources("reserved: {memory: 16MiB}") + patch))
+
+    advice = place_advice(fix("Raise it.", setting=ReservationChange("systemReserved")), site)
+
+    assert ("reserved.memory" in advice.explanation) == is_in_effect
+
+
+@pytest.mark.parametrize(
+    ("value", "remedy"), [("1GiB", "raise kubepods.memory.limit"), ("25%", "use a larger node")]
+)
+def test_advice_for_a_large_pod_follows_the_limit(tmp_path: Path, value: str, remedy: str) -> None:
+    container = {"name": "main", "resources": {"requests": {"memory": "2Gi"}}}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "db"}}
+    file = tmp_path / "pod.json"
+    file.write_text(json.dumps(pod | {"spec": {"containers": [container]}}))
+
+    plan = report(tmp_path, [WORKER, limit(value)], "plan-cgroups", file, "--capacity=4Gi")
+
+    assert remedy in plan["findings"][0]["advice"]["explanation"]
+
+
+def test_advice_for_a_bare_number_mentions_a_percentage(tmp_path: Path) -> None:
+    result = report(tmp_path, [WORKER, limit("75")], "validate-checkpoint")
+
+    assert "percentage" in result["findings"][0]["advice"]["explanation"]

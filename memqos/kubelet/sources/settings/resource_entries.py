@@ -172,6 +172,8 @@ def _flaw(entry: Entry) -> Flaw | None:
         return None if is_valid else Flaw(f"{name} is not a whole, positive percentage", fix)
     size = parse_talos_size(entry.text) or 0
     fix = f"Write {name} as a positive size with its unit, such as GiB."
+    if entry.keys != _RESERVED:
+        fix += " For a percentage, add the % sign."
     if size <= 0:
         return Flaw(f"{name} is not greater than zero", fix)
     if entry.keys != _RESERVED and not PAGE_BYTES <= size < _UNLIMITED_BYTES:
