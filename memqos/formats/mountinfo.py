@@ -11,7 +11,9 @@ Source: proc_pid_mountinfo(5).
 
 from __future__ import annotations
 
+import posixpath
 import re
+from collections.abc import Callable
 from typing import Final
 
 
@@ -21,11 +23,20 @@ _REPLACED_SOURCE: Final = r"(?://deleted|~|\.(?:bak|backup|old|orig|dpkg-old|rpm
 _ESCAPE: Final = r"\\[0-3][0-7]{2}"
 
 
-def replaced_mounts(table: str, root: str, *, is_whole_node: bool) -> list[str]:
+def replaced_mounts(
+    table: str,
+    root: str,
+    *,
+    is_whole_node: bool,
+    may_be_renamed: Callable[[str], bool] = lambda _path: False,
+) -> list[str]:
     """Return the mounts below the directory `root` whose source was replaced, relative to it.
 
     A mount inside a mounted directory is left out. It is the node's own, such as the ``subPath``
     of another pod, so the node sees the same file. If `is_whole_node`, that includes `root`.
+
+    A backup can have any suffix, as with ``sed -i.20270109``. But so can the target of a symbolic
+    link, such as kubelet-1.37, so `may_be_renamed` decides, which gets the mount point.
     """
     top = root.rstrip("/") + "/"
     sources: dict[str, str] = {}  # by mount point, with a trailing slash
@@ -38,7 +49,12 @@ def replaced_mounts(table: str, root: str, *, is_whole_node: bool) -> list[str]:
             sources[path] = columns[3]  # A later mount covers an earlier one.
     replaced = []
     for path, source in sources.items():
-        if not re.search(_REPLACED_SOURCE, source):
+        mount_point = path.rstrip("/")
+        name = posixpath.basename(mount_point)
+        source_name = posixpath.basename(re.sub(_ESCAPE, _unescape, source))
+        has_suffix = source_name != name and source_name.startswith(name)
+        is_backup = has_suffix and may_be_renamed(mount_point)
+        if not is_backup and not re.search(_REPLACED_SOURCE, source):
             continue
         is_nested = any(path.startswith(other) for other in sources if other != path)
         if not is_nested:

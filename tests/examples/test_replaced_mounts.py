@@ -53,6 +53,8 @@ def run_after(edit: str, arguments: str, directory: Path) -> subprocess.Complete
     [
         f"sed -i {BAD_FLAG} flags",
         f"sed -i.bak {BAD_FLAG} flags",
+        f"mv flags kubelet; sed -i.20270109 {BAD_FLAG} kubelet",
+        f"mv flags kubelet; sed -i-e {BAD_FLAG} kubelet",
         f"ln flags copy; sed -i {BAD_FLAG} flags",
         f"sed {BAD_FLAG} flags >bad; cat bad >flags; sed -i /333Mi/d flags",
         "rm flags",
@@ -65,6 +67,17 @@ def test_replaced_file_has_no_verdict_in_the_metrics(edit: str, tmp_path: Path) 
     assert result.returncode == 3, result
     assert 'reason="mounted-file-replaced"' in result.stdout
     assert "\nmemqos_kubelet_starts" not in result.stdout
+
+
+@pytest.mark.parametrize("edit", ["true", "echo KUBELET_EXTRA_ARGS=--max-pods=90 >>kubelet.prod"])
+def test_target_of_a_link_may_have_a_suffix(edit: str, tmp_path: Path) -> None:
+    mount_link = """
+        mv flags kubelet.prod; ln -s kubelet.prod link
+        umount host/etc/default/kubelet; rm host/etc/default/kubelet
+        touch host/etc/default/kubelet; mount --bind link host/etc/default/kubelet
+    """
+
+    assert run_after(mount_link + edit, "validate-checkpoint", tmp_path).returncode == 0
 
 
 @pytest.mark.parametrize("options", ["", "--kubelet-config host/var/lib/kubelet/config.yaml"])

@@ -34,3 +34,19 @@ def test_mounts_of_a_whole_node_are_its_own() -> None:
     mounts = table("/ /host", "/etc/a//deleted /host/etc/a")
 
     assert replaced_mounts(mounts, "/host", is_whole_node=True) == []
+
+
+@pytest.mark.parametrize("is_renamed", [False, True])
+@pytest.mark.parametrize(
+    ("source", "has_suffix"),
+    [("/etc/a.20270109", True), ("/etc/a-e", True), ("/usr/a", False), ("/etc/b.1", False)],
+)
+def test_other_suffix_is_a_backup_only_after_a_rename(
+    source: str, *, has_suffix: bool, is_renamed: bool
+) -> None:
+    renamed = {"/host/etc/a": is_renamed}
+    mounts = table(f"{source} /host/etc/a")
+
+    found = replaced_mounts(mounts, "/host", is_whole_node=False, may_be_renamed=renamed.pop)
+
+    assert found == (["etc/a"] if has_suffix and is_renamed else [])

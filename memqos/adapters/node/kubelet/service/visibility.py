@@ -82,7 +82,22 @@ def find_replaced_mounts(host: Host) -> list[str]:
         return []
     table = Host().find_text("proc/self/mountinfo")  # memqos' own mounts, and not the node's
     root = os.path.realpath(host.root)
-    return replaced_mounts(table, root, is_whole_node=_sees_whole_node(host))
+    return replaced_mounts(
+        table, root, is_whole_node=_sees_whole_node(host), may_be_renamed=_may_be_renamed
+    )
+
+
+def _may_be_renamed(mount_point: str) -> bool:
+    """Return whether a mounted file has changed since it was mounted, other than by a write.
+
+    A rename moves only its ctime. The runtime creates the mount point just before it mounts the
+    file, so the ctime of the directory around it shows when that was.
+    """
+    try:
+        file, directory = os.stat(mount_point), os.stat(os.path.dirname(mount_point))
+    except OSError:
+        return False
+    return file.st_ctime_ns > max(file.st_mtime_ns, directory.st_ctime_ns)
 
 
 def _sees_whole_node(host: Host) -> bool:
