@@ -98,6 +98,21 @@ class SourceFacts:
         return [location.file] if location else []
 
 
+@frozen
+class OtherNode:
+    """A node of a kind cluster that differs from the first control-plane node.
+
+    Attributes:
+        path: Its place in the cluster file, such as ``.nodes[1]``.
+        flags: The flags in which it differs. Empty if only its version does.
+        config: Its `KubeletConfig`, which would be a circular import here.
+    """
+
+    path: str
+    flags: tuple[str, ...]
+    config: Any
+
+
 @frozen(kw_only=True)
 class ConfigSource(SourceFacts):
     """What is known about the input of a `KubeletConfig`. This is not public API.
@@ -127,6 +142,7 @@ class ConfigSource(SourceFacts):
         lacks_main_file: Whether the input has only flags for a file that was not supplied.
         lacks_flag_file: Whether one of the unread files can add flags.
         existing_fields: The Memory QoS fields that the node has already, with the same value.
+        other_nodes: The nodes of the same file for which a result does not hold.
         talos_resources: The WorkloadResourceConfig and the CPUPartitionConfig of Talos.
         talos_fragment: The unflattened form of a Talos machine configuration or patch, from
             `parse_kubelet`. Merging a later patch needs it to tell the user's values from Talos'
@@ -149,6 +165,7 @@ class ConfigSource(SourceFacts):
     lacks_main_file: bool = False
     lacks_flag_file: bool = False
     existing_fields: frozenset[str] = frozenset()
+    other_nodes: tuple[OtherNode, ...] = ()
     talos_resources: TalosResources = Factory(TalosResources)
     talos_fragment: SourceFacts | None = None
 

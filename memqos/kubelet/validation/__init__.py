@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from attrs import evolve
 
 from memqos.base.versions import DEFAULT_KUBELET, NEWEST_KUBELET
-from memqos.base.wording import sentence
+from memqos.base.wording import join_words, sentence
 from memqos.kubelet.config import KubeletConfig, unread_file_notes
 from memqos.kubelet.feature_gates import effective_gates, resolve_gates
 from memqos.kubelet.gate_repairs import repair_gates
@@ -40,7 +40,13 @@ from memqos.reporting.rules import Severity
 from memqos.reporting.rules.kubelet import CONFIG_DIR_MISSING, UNKNOWN_KUBELET_FIELD
 
 
-__all__ = ["assume_version", "misspellings", "uncertain_refusal", "validate_config"]
+__all__ = [
+    "assume_version",
+    "misspellings",
+    "other_node_notes",
+    "uncertain_refusal",
+    "validate_config",
+]
 
 
 def validate_config(
@@ -49,7 +55,8 @@ def validate_config(
     """Return the configuration errors that prevent kubelet from starting on any machine.
 
     The report also has the rejections that depend on unseen files; see `confirm_rejections`.
-    It lists the `new_values`, and the unread files that a complete input names, as unchecked.
+    It lists as unchecked the `new_values`, the unread files that a complete input names, and the
+    nodes of the same file that differ.
 
     If there are no errors, kubelet goes on to the other checks of `review_config`. With
     `kep_6232`, kubelet is assumed to have the MemoryManagerDriftTolerance feature gate.
@@ -85,8 +92,26 @@ def validate_config(
         *qos_reserved_errors(config),
     )
     unread = unread_file_notes(config) if config.source.needs_unread_files else ()
-    unknown = Report(unchecked=(*new_values(config, minor_version).values(), *unread))
+    others = other_node_notes(config, minor_version)
+    unknown = Report(unchecked=(*new_values(config, minor_version).values(), *unread, *others))
     return decoding + confirm_rejections(config, errors, minor_version) + unknown
+
+
+def other_node_notes(config: KubeletConfig, minor_version: int) -> Iterator[Note]:
+    """Yield a note for each node of a kind cluster to which the result does not apply."""
+    for node in config.source.other_nodes:
+        differences = list(node.flags)
+        version = node.config.source.minor_version
+        # A version that the caller chose instead of the file's stands for all nodes.
+        if minor_version == config.source.minor_version != version:
+            differences.append(f"its version (1.{version})")
+        if differences:
+            yield Note(
+                f"this result is for the first control-plane node, but {node.path} differs in "
+                f"{join_words(differences)}. For each node, pass a copy of the file that has only "
+                "the first control-plane node, with the image to check, and with the flags to "
+                "check in its InitConfiguration patch"
+            )
 
 
 def assume_version(config: KubeletConfig) -> int:

@@ -16,7 +16,7 @@ from memqos.base.wording import sentence
 from memqos.kubelet.config import KubeletConfig, config_notes, upgrade_notes
 from memqos.kubelet.feature_gates import effective_gates, unverified_gates
 from memqos.kubelet.gate_repairs import describe_gate_repairs
-from memqos.kubelet.validation import misspellings, uncertain_refusal
+from memqos.kubelet.validation import misspellings, other_node_notes, uncertain_refusal
 from memqos.kubelet.validation.allocatable import reservation_errors
 from memqos.kubelet.validation.choices import new_values
 from memqos.kubelet.validation.millibytes import millibyte_warnings
@@ -239,11 +239,12 @@ def _remaining_errors(inputs: ValidationInput, reservation: Reservation) -> Repo
         message = f"{kubelet} rejects the configuration. {error.message}"
         errors.append(evolve(error, message=message, advice=advice))
     # A kubelet that is newer than memqos may accept a value that memqos does not know, such as a
-    # new policy name. That goes in `unchecked`, which makes the result UNKNOWN. The other open
-    # questions, such as about a file that memqos has not seen, become plain notes.
-    unknown_values = new_values(config, version).values()
-    other_doubts = [note for note in report.unchecked if note not in unknown_values]
-    return Report(findings=errors, unchecked=unknown_values, notes=other_doubts)
+    # new policy name. That goes in `unchecked`, which makes the result UNKNOWN, as does a node
+    # that may need another reservation. The other open questions, such as about a file that memqos
+    # has not seen, become plain notes.
+    unchecked = (*new_values(config, version).values(), *other_node_notes(config, version))
+    other_doubts = [note for note in report.unchecked if note not in unchecked]
+    return Report(findings=errors, unchecked=unchecked, notes=other_doubts)
 
 
 def _advice_without_edit(error: Finding, config: KubeletConfig, version: int) -> Advice:

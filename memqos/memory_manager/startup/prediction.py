@@ -12,7 +12,13 @@ from attrs import evolve
 from memqos.base.arguments import require_booleans, require_type
 from memqos.base.quantity import is_hugepages
 from memqos.core.iomem import why_size_is_unknown
-from memqos.kubelet.config import KubeletConfig, require_settings, unknown_reservations
+from memqos.errors import InputError
+from memqos.kubelet.config import (
+    KubeletConfig,
+    require_settings,
+    unknown_reservations,
+    with_source,
+)
 from memqos.kubelet.validation.choices import require_known_policy
 from memqos.kubelet.validation.decoding import decode_errors
 from memqos.kubelet.validation.unit_mistakes import unit_errors
@@ -20,6 +26,7 @@ from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.policy.config import ToleranceSource, reservation_uncertainty
 from memqos.memory_manager.policy.result import STARTING, ValidationResult
 from memqos.memory_manager.reasons import ConfigRejection, Reason, UnknownReason
+from memqos.memory_manager.startup.assumed_version import startup_uncertainty
 from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.validate import evaluate
 from memqos.memory_manager.state import memory_map
@@ -87,7 +94,23 @@ def predict_startup(inputs: ValidationInput, *, first_start: bool = False) -> Va
     if was_compared_with_machine and result.verdict not in STARTING:
         _require_hugepages(inputs, result)
         _require_kernel_image(inputs, result)
+
+    config = inputs.config
+    if result.starts and inputs.coverage.is_startup_check and config and config.source.other_nodes:
+        # The nodes of a kind cluster share one machine, so the same inputs can check them too.
+        others = config.source.other_nodes
+        remaining = tuple(node for node in others if not _is_certain_to_start(inputs, node.config))
+        return evaluate(evolve(inputs, config=with_source(config, other_nodes=remaining)))
     return result
+
+
+def _is_certain_to_start(inputs: ValidationInput, config: KubeletConfig) -> bool:
+    try:
+        inputs = evolve(inputs, config=config)
+        result = predict_startup(inputs)
+    except InputError:
+        return False
+    return result.starts and not result.unchecked and not startup_uncertainty(inputs)
 
 
 def with_unit_errors(result: ValidationResult, inputs: ValidationInput) -> ValidationResult:

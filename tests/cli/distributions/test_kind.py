@@ -101,8 +101,6 @@ def test_healthy_cluster_passes_and_an_ignored_patch_is_noted(
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
-        (cluster(init(STATIC), nodes=[first(), node("worker")]), "other flags"),
-        (cluster(nodes=[first(), node("worker", join(STATIC))]), "other flags"),
         (cluster(init(STATIC, apiVersion=V1BETA3)), "may ignore"),
         (cluster(init(STATIC, apiVersion=V1BETA3), nodes=[first(version="v1.36.3")]), "may ig"),
         (cluster(init(STATIC, apiVersion=V1BETA4), nodes=[first(version="v1.36.3")]), "may ig"),
@@ -166,3 +164,94 @@ def test_fix_names_the_place_that_takes_effect(text: str, place: str, tmp_path: 
     assert result.code == 1
     assert place in str(result.json["findings"][0]["advice"])
     assert "create it again" in result.out
+
+
+def pair(of_first: dict[str, str], of_worker: dict[str, str], *patches: str) -> str:
+    return cluster(*patches, nodes=[first(init(of_first)), node("worker", join(of_worker))])
+
+
+def reserving(amounts: str) -> dict[str, str]:
+    return {"system-reserved": amounts}
+
+
+def static(amount: str) -> str:
+    memory = [{"numaNode": 0, "limits": {"memory": amount}}]
+    return kubelet(memoryManagerPolicy="Static", reservedMemory=memory, **RESERVED)
+
+
+GATE = {"feature-gates": "InPlacePodVerticalScaling=true"}
+STATIC_CPUS = kubelet(cpuManagerPolicy="static")
+
+
+@pytest.mark.parametrize(
+    ("text", "code", "flag"),
+    [
+        (pair({"cgroup-root": "/"}, {}, kubelet(cgroupRoot="/")), 0, None),
+        (pair({}, reserving("cpu=2")), 0, None),
+        (pair(reserving("cpu=1,memory=1Gi"), reserving("memory=1024Mi,cpu=2")), 0, None),
+        (pair(reserving("memory=8Gi"), {}), 0, None),
+        (pair(GATE, {}, static("1Gi")), 0, None),
+        (pair(GATE, {}, static("1124Mi")), 1, "--feature-gates"),
+        (pair(STATIC, {}), 1, "--memory-manager-policy"),
+        (pair({}, STATIC), 3, "--memory-manager-policy"),
+        (pair({}, {"memory-manager-policy": "Nope"}), 3, "--memory-manager-policy"),
+        (pair(reserving("memory=2Gi"), {}, static("2Gi")), 3, "--system-reserved"),
+        (pair({}, reserving("cpu=-1")), 3, "--system-reserved"),
+        (pair(reserving("cpu=1"), {}, STATIC_CPUS), 3, "--system-reserved"),
+        (pair({}, {"network-plugin": "cni"}), 3, "--network-plugin"),
+        (pair({}, {"config-dir": "/etc/kubelet.d"}), 3, "--config-dir"),
+    ],
+)
+def test_nodes_with_other_flags_pass_only_if_all_start(
+    text: str, code: int, flag: str | None, tmp_path: Path
+) -> None:
+    result = validate(text, tmp_path)
+
+    assert result.code == code, result
+    assert (".nodes[1]" in result.out) == bool(flag)
+    assert flag is None or flag in result.out
+
+
+@pytest.mark.parametrize(
+    ("versions", "options", "code"),
+    [
+        (("v1.35.0", "v1.34.0"), (), 1),
+        (("v1.36.0", "v1.35.0"), (), 3),
+        (("v1.37.0", "v1.36.0"), (), 0),
+        (("v1.36.0", "v1.35.0"), ("--kubelet-version", "1.35"), 1),
+        (("v1.36.0", "v1.35.0"), ("--kubelet-version", "1.36"), 0),
+    ],
+)
+def test_each_node_is_checked_as_the_version_of_its_image(
+    versions: tuple[str, str], options: tuple[str, ...], code: int, tmp_path: Path
+) -> None:
+    nodes = [first(version=versions[0]), node("worker", image=f"kindest/node:{versions[1]}")]
+    path = tmp_path / "kind.yaml"
+    path.write_text(cluster(featureGates={"DRAListTypeAttributes": True}, nodes=nodes))
+
+    assert memqos("validate-checkpoint", "--kubelet-config", path, *options).code == code
+
+
+@pytest.mark.parametrize(("amounts", "code"), [("memory=1024Mi,cpu=2", 0), ("memory=2Gi", 3)])
+@pytest.mark.parametrize("command", ["plan-cgroups", "reserve-memory --numa-node 0"])
+def test_result_for_one_node_is_open_if_another_reserves_other_memory(
+    command: str, amounts: str, code: int, tmp_path: Path
+) -> None:
+    path = tmp_path / "kind.yaml"
+    path.write_text(pair(reserving("memory=1Gi"), reserving(amounts)))
+
+    result = memqos(*command.split(), "--kubelet-config", path)
+
+    assert result.code == code, result
+    assert (".nodes[1]" in result.out + result.err) == bool(code)
+
+
+@pytest.mark.parametrize(("text", "code"), [("maxPods: 9", 0), ("cpuManagerPolicy: static", 3)])
+def test_drop_in_reaches_every_node(text: str, code: int, tmp_path: Path) -> None:
+    path, drop_in = tmp_path / "kind.yaml", tmp_path / "10-more.conf"
+    path.write_text(pair(reserving("cpu=1"), {}))
+    drop_in.write_text(kubelet(apiVersion="kubelet.config.k8s.io/v1beta1") + text)
+
+    result = memqos("validate-checkpoint", "--kubelet-config", path, "--kubelet-config", drop_in)
+
+    assert result.code == code, result

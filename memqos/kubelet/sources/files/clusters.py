@@ -18,7 +18,7 @@ from memqos.kubelet.sources.files.distribution_formats import (
     parse_rancher_arguments,
 )
 from memqos.kubelet.sources.files.document_fields import Field
-from memqos.kubelet.sources.files.kind_formats import node_versions
+from memqos.kubelet.sources.files.kind_formats import first_version
 from memqos.kubelet.sources.settings.fragment import ConfigFragment
 
 
@@ -68,7 +68,8 @@ def stated_version(objects: Sequence[Field]) -> int | None:
     """Return the kubelet minor version in a file's objects, or None unless they state just one."""
     versions: set[int] = set()
     for item in objects:
-        versions |= node_versions(item)
+        if version := first_version(item):
+            versions.add(version)
         text = lookup(item.value, *_VERSION_FIELDS.get(str(item.value.get("kind")), ()))
         if isinstance(text, str):
             require_decrypted(text)

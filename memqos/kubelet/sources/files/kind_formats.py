@@ -57,10 +57,10 @@ _KUBELET_FILE: Final = r"default/kubelet|kubelet\.service|kubelet/(?:config\.yam
 
 
 def read_cluster(cluster: Field) -> ConfigFragment | None:
-    """Return the settings that all nodes get, or None if the object is another tool's Cluster.
+    """Return the settings of the first node, or None if the object is another tool's Cluster.
 
     Raises:
-        InputError: The nodes differ, or memqos cannot tell what a part of the file does.
+        InputError: memqos cannot tell what a part of the file does.
     """
     if cluster.value.get("apiVersion") != KIND_API_VERSION:
         return None
@@ -68,20 +68,13 @@ def read_cluster(cluster: Field) -> ConfigFragment | None:
     for owner in (cluster, first, *others):
         _reject_opaque_parts(owner)
 
-    config = _kubelet_configuration(cluster, first)
-    flags = _flags(cluster, first, _INIT)
-    for node in others:
-        if _flags(cluster, node, _JOIN) != flags:
-            raise RefusedSettingError(
-                "kubelet gets other flags on this node than on the first control-plane node. To "
-                "check a node, pass a copy of the file that has only the first control-plane "
-                f"node, with the flags to check in its {_INIT} patch",
-                path=node.path,
-            )
-    config = apply_overlay(config, flags)
+    config = apply_overlay(_kubelet_configuration(cluster, first), _flags(cluster, first, _INIT))
+    by_node = {node.path.removeprefix("$"): _flags(cluster, node, _JOIN) for node in others}
+    config = evolve(config, other_node_flags=by_node)
 
     # A setting is accounted for even if a later patch removes it, or if kind ignores it.
     known = config.stated_settings.union(*config.fields_by_file.values())
+    known.update(*(flags.stated_settings for flags in by_node.values()))
     for patch, reason in _ignored_patches(cluster, first, others):
         if named := settings_in_data(patch.value, patch.locate, patch.path):
             names = join_words([place.name for place in named])
@@ -92,11 +85,11 @@ def read_cluster(cluster: Field) -> ConfigFragment | None:
     return config
 
 
-def node_versions(cluster: Field) -> set[int]:
-    """Return the minor versions in the images of a cluster's nodes. Other objects have none."""
+def first_version(cluster: Field) -> int | None:
+    """Return the minor version in the first image that has one. Other objects have none."""
     if cluster.value.get("apiVersion") != KIND_API_VERSION:
-        return set()
-    return {version for node in _nodes(cluster) if (version := _version_of(node))}
+        return None
+    return next(filter(None, map(_version_of, _nodes(cluster))), None)
 
 
 def _version_of(node: Field) -> int | None:
@@ -182,7 +175,7 @@ def _fields_by_place(patches: Sequence[Field], gates: Field) -> dict[str, frozen
 
 
 def _flags(cluster: Field, node: Field, kind: str) -> ConfigFragment:
-    """Return a node's flags, which are in its document of this `kind`."""
+    """Return a node's version and its flags, which are in its document of this `kind`."""
     merged: dict[str, Any] = {}
     for patch in _patches(kind, cluster, node):
         reject_if_set(patch.get("patches"))
@@ -195,7 +188,8 @@ def _flags(cluster: Field, node: Field, kind: str) -> ConfigFragment:
             )
             continue
         merged = merge_patch(merged, _by_name(arguments))
-    return flags_fragment(Field(merged), "kubeletExtraArgs")
+    flags = flags_fragment(Field(merged), "kubeletExtraArgs")
+    return evolve(flags, minor_version=_version_of(node))
 
 
 def _is_certain_to_apply(patch: Field, arguments: Field, minor_version: int | None) -> bool:
