@@ -143,6 +143,7 @@ class ConfigSource(SourceFacts):
         lacks_flag_file: Whether one of the unread files can add flags.
         existing_fields: The Memory QoS fields that the node has already, with the same value.
         other_nodes: The nodes of the same file for which a result does not hold.
+        shown_talos_version: `talos_version` as the installer image or the node shows it.
         talos_resources: The WorkloadResourceConfig and the CPUPartitionConfig of Talos.
         talos_fragment: The unflattened form of a Talos machine configuration or patch, from
             `parse_kubelet`. Merging a later patch needs it to tell the user's values from Talos'
@@ -166,6 +167,7 @@ class ConfigSource(SourceFacts):
     lacks_flag_file: bool = False
     existing_fields: frozenset[str] = frozenset()
     other_nodes: tuple[OtherNode, ...] = ()
+    shown_talos_version: TalosVersion | None = None
     talos_resources: TalosResources = Factory(TalosResources)
     talos_fragment: SourceFacts | None = None
 

@@ -277,3 +277,18 @@ def test_advice_for_a_bare_number_mentions_a_percentage(tmp_path: Path) -> None:
     result = report(tmp_path, [WORKER, limit("75")], "validate-checkpoint")
 
     assert "percentage" in result["findings"][0]["advice"]["explanation"]
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "plan-cgroups"])
+@pytest.mark.parametrize(("minor", "has_note"), [(14, True), (15, False)])
+def test_older_installer_image_gets_a_note_even_in_quiet_output(
+    tmp_path: Path, command: str, minor: int, has_note: bool
+) -> None:
+    base, patch = tmp_path / "base.yaml", tmp_path / "patch.yaml"
+    base.write_text(WORKER + limit("8GiB"))
+    patch.write_text(installer(minor))
+
+    result = memqos(command, "-q", f"--kubelet-config={base}", f"--kubelet-config={patch}")
+
+    assert result.code == 0
+    assert ("assumes Talos 1.15" in result.out + result.err) == has_note
