@@ -8,11 +8,12 @@ import sys
 from importlib.util import find_spec
 
 import memqos
+from memqos.adapters.program import is_unpacked_archive
 
 
 def is_archive() -> bool:
     """Return whether memqos runs from the archive that has its own Python."""
-    return os.path.exists(os.path.join(sys.prefix, "memqos.cdx.json"))
+    return is_unpacked_archive(sys.prefix)
 
 
 def absolute_program() -> tuple[str, ...]:

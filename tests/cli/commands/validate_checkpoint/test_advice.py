@@ -334,6 +334,7 @@ def test_command_uses_the_full_path_if_memqos_is_not_on_path(
     monkeypatch.setattr(os, "geteuid", lambda: 0 if is_root else 1000)
     monkeypatch.setattr(os, "access", lambda _path, mode: mode != os.W_OK)
     bin_directory, other = str(program.parent), str(tmp_path)
+    (tmp_path / "memqos").touch(0o755)  # Another installation.
     monkeypatch.setenv("PATH", bin_directory if is_root and is_on_path else other)
     monkeypatch.setattr(
         "memqos.adapters.program._SYSTEM_PATH", bin_directory if is_on_path else other

@@ -6,6 +6,7 @@ import errno
 import os
 import re
 from collections.abc import Iterable
+from pathlib import Path
 from typing import NamedTuple
 
 from memqos.adapters.fs.host import Host, list_or_empty
@@ -13,8 +14,9 @@ from memqos.adapters.node.capture_time import read_uptime
 from memqos.adapters.node.kubelet.service.discovery import DISTRIBUTION_UNITS
 from memqos.adapters.node.kubelet.service.processes import find_kubelet
 from memqos.adapters.node.kubelet.service.root_dir import find_root_dir
-from memqos.adapters.node.kubelet.service.unit_files import UNIT_DIRECTORIES, read_unit_programs
+from memqos.adapters.node.kubelet.service.unit_files import UNIT_DIRECTORIES, read_service
 from memqos.adapters.node.records import AGE_RECORD, RUNNING_RECORD
+from memqos.adapters.program import is_unpacked_archive
 from memqos.base._util import parse_int
 from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.process import Process, start_time
@@ -71,7 +73,7 @@ def is_rebaselined(host: Host) -> bool:
 
     This is true if kubelet's systemd unit depends on memqos-rebaseline.service. It is also true if
     a drop-in for kubelet's unit runs ``rebaseline-checkpoint --write``. On a live node, the
-    program must also exist.
+    program must also be able to start.
     """
     installed_units = [
         unit
@@ -95,8 +97,16 @@ def _wants_rebaseline(host: Host, unit: str) -> bool:
 
 
 def _unit_lacks_program(host: Host) -> bool:
-    programs = read_unit_programs(host, [_UNIT.removesuffix(".service")])
-    return any(_is_missing(host, program) for program in programs)
+    unit = read_service(host, _UNIT.removesuffix(".service")).unit
+    if unit is None or not unit.arguments:
+        return False
+    program, *arguments = unit.arguments
+    return _is_missing(host, program) or (host.is_local and any(map(_is_launcher, arguments[:1])))
+
+
+def _is_launcher(path: str) -> bool:
+    """Return whether a path is the archive's script, which fails under the node's own Python."""
+    return os.path.isabs(path) and is_unpacked_archive(Path(os.path.realpath(path)).parent.parent)
 
 
 def _is_missing(host: Host, program: str) -> bool:

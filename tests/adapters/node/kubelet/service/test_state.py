@@ -101,6 +101,21 @@ def test_rebaseline_on_a_live_node_needs_its_program(
     assert is_rebaselined(Host())
 
 
+def test_unit_that_starts_the_archive_with_another_python_does_not_count(
+    fs: FakeFilesystem,
+) -> None:
+    install(Path("/"), {LOCAL: LINK})
+    command = "/usr/bin/python3 /usr/local/bin/memqos rebaseline-checkpoint --write"
+    Path(f"/{LOCAL}").write_text(SERVICE.replace("/bin/true", command))
+    fs.create_file("/usr/bin/python3")
+    fs.create_file("/opt/memqos/bin/memqos")
+    fs.create_symlink("/usr/local/bin/memqos", "/opt/memqos/bin/memqos")
+    assert is_rebaselined(Host())
+
+    fs.create_file("/opt/memqos/memqos.cdx.json")
+    assert not is_rebaselined(Host())
+
+
 def test_marker_of_a_snapshot_does_not_count_on_a_live_node(fs: FakeFilesystem) -> None:
     fs.create_file(f"/{LOCAL}")
 
