@@ -23,6 +23,7 @@ from memqos.kubelet.sources.flags.conversion import DEFAULT_ROOT_DIR
 #: The executable in the unit as it is shipped.
 DEFAULT_EXECUTABLE = "/usr/local/bin/memqos"
 _INSTALL_ARCHIVE = (
+    "gzip -t memqos-$(uname -m).tar.gz && "
     "sudo tar -C /opt --recursive-unlink -xf memqos-$(uname -m).tar.gz && "
     f"sudo ln -sf /opt/memqos/bin/memqos {DEFAULT_EXECUTABLE}"
 )

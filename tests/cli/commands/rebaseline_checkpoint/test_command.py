@@ -304,7 +304,7 @@ def test_print_unit_refuses_a_hidden_executable(monkeypatch: pytest.MonkeyPatch)
     result = memqos("rebaseline-checkpoint", "--print-unit")
 
     assert (result.code, result.out) == (3, "")
-    assert " && ".join(snippet("docs/installation.md", "sudo tar").splitlines()) in result.err
+    assert " ".join(snippet("docs/installation.md", "sudo tar").split()) in result.err
 
 
 @pytest.mark.parametrize("option", ["--write", "--no-backup", "--drift-tolerance=x", "state.json"])
