@@ -19,6 +19,8 @@ from memqos import __version__
 
 #: The name of an archive's own bill of materials. memqos recognizes the archive by this file.
 FILE_NAME = "memqos.cdx.json"
+#: The licenses of the packages whose metadata does not name one.
+_LICENSES = {"cel-python": "Apache-2.0", "google-re2": "BSD-3-Clause"}
 
 
 def python_packages(site: Path) -> Iterator[dict[str, Any]]:
@@ -28,6 +30,7 @@ def python_packages(site: Path) -> Iterator[dict[str, Any]]:
             metadata = package.metadata
             license_name = metadata.get("License-Expression") or metadata.get("License")
             purl = f"pkg:pypi/{package.name.lower().replace('_', '-')}"
+            license_name = license_name or _LICENSES.get(package.name)
             yield component(package.name, package.version, purl, license_name)
 
 
