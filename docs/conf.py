@@ -22,7 +22,6 @@ ROOT_PAGES = ("CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")
 REFERENCE_BY_GUIDE = {
     "ci": "ci-reference",
     "explain-oom": "explain-oom-reference",
-    "kubelet-does-not-start": "checkpoint-reference",
 }
 
 project = "memqos"

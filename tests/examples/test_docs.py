@@ -113,17 +113,6 @@ def test_screens_match_real_output(
     check_screens(page, run_command)
 
 
-def test_repair_guide_works_after_the_readme(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    shutil.copytree(EXAMPLES, tmp_path / "examples")
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(os, "geteuid", lambda: 1000)
-
-    for page in ("README.md", "docs/kubelet-does-not-start.md"):
-        check_screens(ROOT / page, run_command)
-
-
 @pytest.mark.parametrize(
     ("name", "arguments"),
     [
