@@ -20,7 +20,7 @@ COMMAND_GROUPS = {
         "derive-tolerance": "Calculate how much NUMA memory a reboot can move.",
     },
     "Memory QoS (KEP-2570)": {
-        "plan-cgroups": "Preview the cgroup memory values for manifests.",
+        "plan-cgroups": "Check manifests, and preview their cgroup values.",
         "download-charts": "Download the Helm charts that plan-cgroups needs.",
         "audit-cgroups": "Find wrong or ineffective cgroup values on a node.",
         "measure-events": "Measure throttling, stalls and OOM kills over time.",
@@ -114,10 +114,10 @@ def cli() -> None:
 
     \b
     Examples:
-      sudo memqos validate-checkpoint                             # on a node
-      memqos plan-cgroups deploy/ --kubelet-config kubelet.yaml   # in CI
-      sudo memqos doctor                                          # on a node
-      kubectl memqos status                                       # on a cluster
+      memqos plan-cgroups .             # in a repository
+      sudo memqos validate-checkpoint   # on a node
+      sudo memqos doctor                # on a node
+      kubectl memqos status             # on a cluster
 
     \b
     If a pod fails with UnexpectedAdmissionError or TopologyAffinityError:

@@ -75,9 +75,9 @@ def command(
     what it needs for one of the areas in the table.
 
     A risk, or a cgroup value that differs from the expected one, is only a warning. So is an OOM
-    kill or eviction that is older than an hour or whose time is unknown. An OOM kill at a memory
-    limit stops being an error once the limit is raised or the pod is gone, unless the pods that
-    replace it keep being killed.
+    kill or eviction that is older than an hour. If memqos cannot tell whether a kill is older than
+    that, the result is UNKNOWN. An OOM kill at a memory limit stops being an error once the limit
+    is raised or the pod is gone, unless the pods that replace it keep being killed.
 
     \b
     Examples:

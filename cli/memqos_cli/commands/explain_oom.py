@@ -44,8 +44,10 @@ def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None
 
     LOG is the unfiltered kernel log of one or more nodes. It can also be a log of kubelet, Talos,
     earlyoom, nohang, systemd-oomd or memqos. Pod and Event objects in JSON or YAML are accepted
-    too. Kills are grouped by workload and cause. To see each kill, pass -o wide. The exit code is
-    1 if LOG has an OOM event or an eviction, and 0 if it has none.
+    too. Kills are grouped by workload and cause. To see each kill, pass -o wide.
+
+    The exit code is 1 if LOG has an OOM event or an eviction, and 0 if it shows that there was
+    none. It is 3 if memqos cannot tell, as for a container that exited with code 137.
 
     Without LOG, memqos reads the kernel log of this machine, which usually needs root.
 

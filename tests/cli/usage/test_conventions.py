@@ -129,6 +129,13 @@ def test_main_help_starts_with_the_three_designs_and_their_main_commands() -> No
     assert max(map(len, text.splitlines())) <= 80
 
 
+def test_help_shows_how_to_check_a_repository() -> None:
+    description = " ".join(memqos("plan-cgroups", "--help").out.split())
+
+    assert "memqos plan-cgroups . " in memqos("--help").out
+    assert all(words in description for words in ("Flux", "Argo CD", "It is 3 if"))
+
+
 def test_help_groups_related_options() -> None:
     sections = memqos("plan-cgroups", "--help").out.split("\n\n")
 
