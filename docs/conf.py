@@ -21,7 +21,6 @@ GENERATED = HERE / "generated"
 ROOT_PAGES = ("CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")
 REFERENCE_BY_GUIDE = {
     "ci": "ci-reference",
-    "explain-oom": "explain-oom-reference",
 }
 
 project = "memqos"

@@ -105,7 +105,7 @@ def test_saved_pods_and_events_show_an_evicted_pod_that_was_replaced(tmp_path: P
     lists = [json.loads((case / name).read_text()) for name in ("pods.json", "events.json")]
     both = lists[0] | {"items": lists[0]["items"] + lists[1]["items"]}
     (tmp_path / "both.json").write_text(json.dumps(both))
-    script = snippet("docs/explain-oom.md", "> cluster.json")
+    script = snippet("docs/doctor.md", "> cluster.json")
 
     output = run_shell("kubectl() { cat both.json; }\n" + script, tmp_path, exit_code=1)
 
@@ -115,8 +115,8 @@ def test_saved_pods_and_events_show_an_evicted_pod_that_was_replaced(tmp_path: P
 def test_journal_is_explained_from_standard_input(tmp_path: Path) -> None:
     shutil.copy(EXAMPLES / "dmesg.txt", tmp_path)
     journalctl = "journalctl() { sed 's/^[^]]*]/Jan 05 12:00:00 worker-1 kernel:/' dmesg.txt; }\n"
-    save_pods = snippet("docs/explain-oom.md", "> pods.json")
-    explain = snippet("docs/explain-oom.md", "journalctl")
+    save_pods = snippet("docs/doctor.md", "> pods.json")
+    explain = snippet("docs/doctor.md", "journalctl")
 
     output = run_shell(KUBECTL + journalctl + save_pods + explain, tmp_path, exit_code=1)
 
