@@ -28,13 +28,17 @@ _FUNCTION_BY_RELATION = {
 class TalosEvaluator(Evaluator):
     """celpy's evaluator with cel-go's error handling. Methods are named after grammar rules.
 
-    `conditionalor` and `relation` only save time. celpy builds generic types for each operator
-    that it evaluates, which would take half of the time of a trigger.
+    `ident_value`, `conditionalor` and `relation` only save time. celpy builds generic types for
+    each variable and operator that it evaluates, which would take most of the time of a trigger.
     """
 
     def sub_evaluator(self, ast: Node) -> TalosEvaluator:
         """Return the evaluator for the expression inside a CEL macro such as ``exists()``."""
         return TalosEvaluator(ast, self.activation)
+
+    def ident_value(self, name: str, root_scope: bool = False) -> Any:  # noqa: ARG002 - celpy's signature
+        """Return the value of a variable. The checker has ruled out any other name."""
+        return self.activation.identifiers[name].value
 
     def constant(self, tree: Node) -> Any:
         """Return a value that was computed at compile time."""
