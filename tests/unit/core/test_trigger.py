@@ -1,12 +1,13 @@
 """Tests for evaluating a trigger on plain values."""
 
 from datetime import timedelta
+from itertools import product
 from typing import Any
 
 import pytest
 
 from memqos import OOMPolicy, evaluate_trigger
-from memqos.core.trigger import ClauseValue, clause_values
+from memqos.core.trigger import ClauseValue, clause_values, trigger_fires
 from memqos.errors import InputError
 from memqos.oom.config import parse_oom_config
 
@@ -114,6 +115,19 @@ def test_true_clause_fires_although_another_fails() -> None:
         ClauseValue("1 / 0 == 1", None),
         ClauseValue("memory_full_avg10 == 2.5", True),
     )
+
+
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize(
+    "shape", ["{} && {} && {}", "{} || {} || {}", "{} && {} || {}", "{} && ({} || {})", "!({})"]
+)
+def test_result_is_that_of_the_whole_expression(shape: str) -> None:
+    for operands in product(["true", "false", "1 / 0 == 1"], repeat=shape.count("{}")):
+        policy = OOMPolicy(trigger=shape.format(*operands))
+
+        result = evaluate_trigger({}, policy)
+
+        assert (result.fires, result.error) == trigger_fires(policy.trigger, {}), operands
 
 
 def test_clauses_have_no_values_without_a_sample() -> None:
