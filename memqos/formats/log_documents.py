@@ -140,7 +140,7 @@ class SplitLines:
 
 def _is_partial(record: Mapping[str, object]) -> bool:
     """Return whether a record's line continues in the next record of the same stream."""
-    if any(record.get(key) == mark for key, mark in _PARTIAL_MARKS):
+    if not record.items().isdisjoint(_PARTIAL_MARKS):
         return True
     # Docker's own files have no mark. A piece has the full length, and lacks the line break.
     line = field_text(record.get("log")) if "stream" in record else ""

@@ -25,8 +25,9 @@ _RECORD_START = re.compile(
 )
 # The `": "` between a key and a string. In a nested record, it is escaped as `\": \"`.
 _STRING_MEMBER = re.compile(r'"\s*:\s*\\*"')
-#: The content of a JSON string, up to its closing quote or the end of the line.
-STRING_TEXT = r'[^"\\\n]*(?:\\.[^"\\\n]*)*'
+#: The content of a JSON string, up to its closing quote or the end of the line. It never gives
+#: characters back, or `OPEN_STRING` would try each position in each string of a JSON log.
+STRING_TEXT = r'[^"\\\n]*+(?:\\.[^"\\\n]*+)*+'
 #: A line with the rest of a record that was cut within a string, or right before it:
 #: `out", "pod": "a"}` or `: "timeout"}`.
 CUT_STRING = re.compile(
