@@ -114,8 +114,8 @@ def cli() -> None:
 
     \b
     Examples:
-      memqos plan-cgroups .             # in a repository
       sudo memqos validate-checkpoint   # on a node
+      memqos plan-cgroups .             # in a repository
       sudo memqos doctor                # on a node
       kubectl memqos status             # on a cluster
 
