@@ -37,8 +37,8 @@ UNIT = "memqos-rebaseline.service"
 INSTALL_UNIT = f"""
 set -e
 cd /run
-{snippet("docs/systemd.md", "--print-unit").replace("sudo ", "")}
-{snippet("docs/systemd.md", "644 memqos-rebaseline.service").replace("sudo ", "")}
+{snippet("docs/deployment.md", "--print-unit").replace("sudo ", "")}
+{snippet("docs/deployment.md", "644 memqos-rebaseline.service").replace("sudo ", "")}
 grep '^ExecStart=/usr/local/bin/memqos ' /etc/systemd/system/{UNIT}
 sed -i 's/^TimeoutStartSec=.*/TimeoutStartSec=600/' /etc/systemd/system/{UNIT}
 systemctl daemon-reload

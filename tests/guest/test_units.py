@@ -37,11 +37,11 @@ def results(guest: Guest) -> dict[str, Any]:
         if path.is_file()
     }
     # The guest has no sudo, and /data would be on its read-only disk.
-    install_units = snippet("docs/systemd.md", "examples/systemd/*")
-    enable_timer = snippet("docs/systemd.md", "enable --now")
+    install_units = snippet("docs/deployment.md", "examples/systemd/*")
+    enable_timer = snippet("docs/deployment.md", "enable --now")
     texts["install.sh"] = (install_units + enable_timer).replace("sudo ", "")
-    texts["k3s.sh"] = snippet("docs/systemd.md", "add-wants").replace("sudo ", "")
-    texts["root-dir.conf"] = snippet("docs/systemd.md", "[Unit]").replace("/data/", "/scratch/")
+    texts["k3s.sh"] = snippet("docs/deployment.md", "add-wants").replace("sudo ", "")
+    texts["root-dir.conf"] = snippet("docs/deployment.md", "[Unit]").replace("/data/", "/scratch/")
     files = {name: text.encode() for name, text in texts.items()}
     result = run_watchers(guest, "units.py", files=files, systemd=True, timeout=1200)
     sys.stdout.write(f"\nguest: {result['transcript']}")

@@ -264,7 +264,7 @@ def rebaseline() -> dict[str, Any]:
 
 
 def install_as_documented() -> dict[str, Any]:
-    """Run the commands of docs/systemd.md, which also record this boot."""
+    """Run the commands of docs/deployment.md, which also record this boot."""
     subprocess.run(["mount", "-t", "tmpfs", "none", UNITS], check=True)
     (UNITS / "k3s-agent.service").write_text("[Service]\nExecStart=/usr/bin/true\n")
     for script in ("install.sh", "k3s.sh"):
