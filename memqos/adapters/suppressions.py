@@ -65,7 +65,8 @@ def with_stored_names(report: Report, directory: str) -> Report:
     if directory == ".":
         return report
     findings = list(expand_findings(report.findings))
-    texts = {text for item in findings for text in (item.pod, item.former_subject) if text}
-    texts.update(item.location.file for item in findings if item.location)
+    named = [*findings, *(block for item in findings for block in item.block_findings)]
+    texts = {text for item in named for text in (item.pod, item.former_subject) if text}
+    texts.update(item.location.file for item in named if item.location)
     names = {text: subject_from(directory, text) for text in texts}
     return evolve(report, findings=(evolve(item, stored_names=names) for item in findings))

@@ -1,4 +1,9 @@
-"""Find the pod templates in custom resources."""
+"""Find the pod templates in custom resources.
+
+By convention, an operator creates its pods from the resource's own ``spec.template``. A template
+that lies deeper may be moved to another namespace or filled in, so it is planned only if memqos
+knows the operator.
+"""
 
 from __future__ import annotations
 
@@ -6,29 +11,43 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from memqos.errors import InputError, RequestAboveLimitError
 from memqos.formats import fields
+from memqos.formats.documents import Document
 from memqos.manifests.amounts import seems_to_have_block
 from memqos.manifests.gitops import DEPLOYER_NAMES
-from memqos.manifests.kinds import GROUPS_WITH_TEMPLATES, creates_no_pods
+from memqos.manifests.kinds import creates_no_pods, is_supported
 from memqos.manifests.objects import APIObject
+from memqos.manifests.workload import parse_workload
 from memqos.reporting.advice import fix
 from memqos.reporting.findings import Finding, Location
 from memqos.reporting.rules.manifests import NOT_CHECKED
 
 
+# The API groups whose operators create pods from each template, at any depth.
+_KNOWN_GROUPS = ("apps.kruise.io", "batch.volcano.sh", "keda.sh", "kubeflow.org", "ray.io")
 # The API groups of policies, whose patterns and patches have the shape of a pod template.
 _POLICY_GROUP = re.compile(r"kyverno|gatekeeper|kubewarden|polic(?:y|ies)")
 
 
-def split_templates(item: APIObject) -> list[APIObject]:
-    """Return one object per pod template in a supported custom resource.
-
-    A resource exported from a cluster is skipped, because its actual pods can be listed instead.
-    """
-    if item.group not in GROUPS_WITH_TEMPLATES or "uid" in item.metadata:
+def split_templates(item: APIObject, document: Document) -> list[APIObject]:
+    """Return one object for each pod template of a custom resource that memqos can plan."""
+    # Without a dot in its group, an unknown kind is a misspelling, and not a custom resource.
+    is_custom = "." in (item.group or "") and not is_supported(item.kind, item.group)
+    if not (is_custom and _may_define_pods(item)):
         return []
-    root = item.body.get("spec")
-    specs = list(_find_templates(root, f"{item.path}.spec"))
+    if item.group in _KNOWN_GROUPS:
+        return _all_templates(item)
+    spec = item.body.get("spec")
+    if not (isinstance(spec, dict) and _names_image(spec)):
+        return []
+    body = {**spec, "metadata": item.metadata}
+    template = APIObject(item.qualified_kind, item.group, body, f"{item.path}.spec")
+    return [template] if _reads_as_pod(template, document) else []
+
+
+def _all_templates(item: APIObject) -> list[APIObject]:
+    specs = list(_find_templates(item.body.get("spec"), f"{item.path}.spec"))
     objects = []
     for path, spec in specs:
         metadata = dict(item.metadata)
@@ -42,20 +61,43 @@ def split_templates(item: APIObject) -> list[APIObject]:
     return objects
 
 
-def has_unplanned_template(item: APIObject) -> bool:
-    """Return whether an object that memqos skips has the whole template of a pod.
+def _reads_as_pod(template: APIObject, document: Document) -> bool:
+    """Return whether a template can be parsed. If not, its operator may complete or expand it."""
+    try:
+        error = parse_workload(template, "", document, lines=False).error
+    except InputError:
+        return False
+    return error is None or isinstance(error, RequestAboveLimitError)
 
-    Containers without an image only adjust the pods that an operator defines.
-    """
+
+def has_unplanned_template(item: APIObject) -> bool:
+    """Return whether an object that memqos skips has the whole template of a pod."""
+    return _may_define_pods(item) and _has_whole_template(item.body)
+
+
+def has_deeper_template(item: APIObject) -> bool:
+    """Return whether a custom resource has a whole template that `split_templates` leaves out."""
+    spec = item.body.get("spec")
+    if item.group in _KNOWN_GROUPS or not isinstance(spec, dict):
+        return False
+    return _has_whole_template({**item.body, "spec": {**spec, "template": None}})
+
+
+def _may_define_pods(item: APIObject) -> bool:
+    """Rule out a resource that is exported from a cluster too, whose actual pods can be listed."""
     if creates_no_pods(item.kind, item.group) or "uid" in item.metadata:
         return False
-    if _describes_other_objects(item):
-        return False
-    for _, spec in _find_templates(item.body, item.path):
-        containers = fields.lookup(spec, "template", "spec", "containers")
-        if isinstance(containers, list) and any(fields.lookup(c, "image") for c in containers):
-            return True
-    return False
+    return not _describes_other_objects(item)
+
+
+def _has_whole_template(body: Mapping[str, object]) -> bool:
+    return any(_names_image(spec) for _, spec in _find_templates(body, "$"))
+
+
+def _names_image(spec: Mapping[str, object]) -> bool:
+    """Containers without an image only adjust the pods that an operator defines."""
+    containers = fields.lookup(spec, "template", "spec", "containers")
+    return isinstance(containers, list) and any(fields.lookup(c, "image") for c in containers)
 
 
 def seems_to_create_pods(item: APIObject) -> bool:
@@ -117,11 +159,11 @@ def _find_templates(root: object, path: str) -> Iterator[tuple[str, Mapping[str,
 
 
 def unplanned_template(subject: str, location: Location) -> Finding:
-    """Return the gap for a pod template in an object whose kind memqos does not plan."""
+    """Return the gap for a pod template that `split_templates` leaves out."""
     return Finding(
         rule=NOT_CHECKED,
-        message="This object has a pod template, but memqos does not know its kind. It has "
-        "checked the quantities, but not the pod as a whole.",
+        message="This object has a pod template that its operator may move or complete. memqos "
+        "has checked the quantities, but not the pod as a whole.",
         summary="a pod template of an unknown kind was not planned",
         predicate="has a pod template that memqos cannot plan",
         advice=fix(

@@ -81,16 +81,6 @@ _GROUPS_WITHOUT_PODS = frozenset(
         "storage.k8s.io",
     }
 )
-
-
-#: The groups of custom resources that contain pod templates.
-GROUPS_WITH_TEMPLATES = (
-    "apps.kruise.io",
-    "batch.volcano.sh",
-    "keda.sh",
-    "kubeflow.org",
-    "ray.io",
-)
 # Text that suggests a pod, such as "initContainers:", "podTemplate:" or "{{ .Memory }}".
 _POD_WORDS = re.compile(
     rb"""containers|memory|helmrelease|(?:pod|job)[ _-]?(?:template|spec)|\btemplate["']? *:""",

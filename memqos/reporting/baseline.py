@@ -7,6 +7,8 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
 from typing import Any, NamedTuple
 
+from attrs import evolve
+
 from memqos.base.subjects import Subject
 from memqos.errors import InputError
 from memqos.formats import fields
@@ -165,10 +167,19 @@ def with_current_names(baseline: Baseline, findings: Collection[Finding]) -> Bas
                 elif _has_reached_pod(entry, current):
                     entries.discard(entry)
                     entries.add(current._replace(severity=entry.severity))
+        for entry in _entries_for_blocks(finding, baseline):
+            if entry in unused:
+                entries.discard(entry)
+            entries.add(current._replace(severity=entry.severity))
         same = by_mistake.get(_mistake(finding)) if _mistake(finding) else None
         if same and _is_another_deployment(same, current):
             entries.add(same._replace(pod=current.pod))
     return baseline_of({*entries, *_symptoms_in_pods(baseline_of(entries), findings)})
+
+
+def _entries_for_blocks(finding: Finding, baseline: Baseline) -> Iterator[BaselineEntry]:
+    for block in finding.block_findings:
+        yield from matching_entries(evolve(block, stored_names=finding.stored_names), baseline)
 
 
 def _symptoms_in_pods(

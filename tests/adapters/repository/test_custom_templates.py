@@ -1,0 +1,134 @@
+"""Plan the pod template of a custom resource whose operator memqos does not know."""
+
+import json
+from typing import Any
+
+import pytest
+
+from tests.support.program import memqos
+from tests.support.repositories import CHART, errors, gaps, limits, plan, write_files
+
+
+pytestmark = pytest.mark.usefixtures("work_tree")
+
+RUNNERS = "Runners.ci.example/ci/linux"
+FIRST_BLOCK = "spec.template.spec.containers[0].resources"
+HEALTHY = {"limits": {"memory": "200Mi"}}
+WRONG_UNIT = {"limits": {"memory": "512m"}}
+ABOVE_LIMIT = {"requests": {"memory": "2Gi"}, "limits": {"memory": "1Gi"}}
+
+
+def template(*resources: object) -> dict[str, Any]:
+    """Return a mapping with a pod template, which has a container for each block."""
+    containers = [
+        {"name": f"app-{index}", "image": "runner", "resources": block}
+        for index, block in enumerate(resources)
+    ]
+    return {"template": {"spec": {"containers": containers}}}
+
+
+def runners(spec: object, group: str = "ci.example", **metadata: str) -> str:
+    """Return a custom resource."""
+    metadata |= {"name": "linux", "namespace": "ci"}
+    body = {"apiVersion": f"{group}/v1", "kind": "Runners", "metadata": metadata, "spec": spec}
+    return json.dumps(body)
+
+
+def write_baseline(**entry: str) -> None:
+    """Accept one error."""
+    baseline = {"kind": "Baseline", "findings": [{"severity": "error", **entry}]}
+    write_files({"baseline.json": json.dumps(baseline), ".memqos.yaml": "baseline: baseline.json"})
+
+
+def test_own_template_is_planned() -> None:
+    write_files({"ci.yaml": runners(template(HEALTHY))})
+
+    result = plan()
+
+    assert (result.code, limits(result)) == (0, {"linux": 200})
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {"worker": template(HEALTHY)},
+        template("<< inputs.resources >>"),
+        {**template(HEALTHY), "replicas": "auto"},
+        {"template": {"spec": {"containers": [{"image": "runner", "resources": HEALTHY}]}}},
+    ],
+)
+def test_template_that_is_deeper_or_no_pod_stays_open(spec: object) -> None:
+    write_files({"ci.yaml": runners(spec)})
+
+    result = plan()
+
+    assert (result.code, limits(result)) == (3, {})
+    assert list(gaps(result).values()) == ["unplanned-template"]
+
+
+def test_own_template_does_not_hide_a_deeper_one() -> None:
+    write_files({"ci.yaml": runners({**template(HEALTHY), "worker": template(HEALTHY)})})
+
+    result = plan()
+
+    assert (result.code, limits(result)) == (3, {"linux": 200})
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        runners({"template": {"spec": {"containers": [{"name": "a", "resources": HEALTHY}]}}}),
+        runners(template(HEALTHY), group="policies.example"),
+        runners(template(HEALTHY), uid="1"),
+    ],
+)
+def test_template_without_image_or_of_a_policy_or_a_cluster_is_scope(text: str) -> None:
+    write_files({"ci.yaml": text})
+
+    result = memqos("plan-cgroups", "ci.yaml", "-o", "json")
+
+    assert (result.code, limits(result)) == (0, {})
+
+
+def test_request_above_its_limit_is_only_an_error() -> None:
+    write_files({"ci.yaml": runners(template(ABOVE_LIMIT))})
+
+    result = plan()
+
+    assert (errors(result), gaps(result)) == ([("invalid-workload", "ci.yaml", 1)], {})
+
+
+@pytest.mark.parametrize(
+    ("block", "entry"),
+    [
+        (WRONG_UNIT, {"code": "limit-below-page"}),
+        (ABOVE_LIMIT, {"code": "invalid-workload", "field": f"{FIRST_BLOCK}.requests.memory"}),
+    ],
+)
+def test_baseline_entry_for_a_block_accepts_only_that_container(
+    block: object, entry: dict[str, str]
+) -> None:
+    write_baseline(pod=RUNNERS, container=FIRST_BLOCK, file="ci.yaml", **entry)
+
+    write_files({"ci.yaml": runners(template(block, HEALTHY))})
+    assert plan().code == 0
+    write_files({"ci.yaml": runners(template(HEALTHY, block))})
+    assert plan().code == 1
+
+
+@pytest.mark.usefixtures("renderers")
+def test_baseline_entry_for_values_accepts_the_pod_that_gets_them() -> None:
+    text = runners(template("BLOCK")).replace('"BLOCK"', "{{ toJson .Values.resources }}")
+    write_files(
+        {
+            "ci/Chart.yaml": CHART,
+            "ci/templates/ci.yaml": text,
+            "ci/values.yaml": json.dumps({"resources": WRONG_UNIT}),
+        }
+    )
+    assert errors(plan()) == [("limit-below-page", "ci/values.yaml", 1)]
+
+    values = "ci/values.yaml"
+    write_baseline(code="limit-below-page", pod=values, container="resources", file=values)
+
+    assert plan().code == 0
