@@ -43,6 +43,7 @@ optional.none().or(optional.of(5u)).value()  // 5u
 optional.of(5u).optFlatMap(n, optional.of(n + 1u)).value()  // 6u
 optional.ofNonZeroValue(0u).hasValue()  // false
 "/init.scope".endsWith(".scope")  // true
+"/kubepods/besteffort".startsWith("/kubepods")  // true
 """.splitlines()
 
 
