@@ -23,7 +23,6 @@ from hack import generate_references
 from memqos_cli.main import COMMANDS, cli
 from memqos_cli.run import run
 from tests.support.examples import EXAMPLES
-from tests.support.input_formats import documented_commands
 from tests.support.program import PROGRAM, memqos
 from tests.support.screens import PAGES, ROOT, check_screens, code_blocks
 from tests.support.snippets import snippet, verdicts
@@ -181,8 +180,6 @@ def commands_in_prose() -> list[str]:
     pages = [ROOT / "README.md", *ROOT.glob("docs/*.md"), *ROOT.glob("examples/*.md")]
     # api.md quotes docstrings, which only name commands.
     text = "".join(page.read_text(encoding="utf-8") for page in pages if page.name != "api.md")
-    for _, command in documented_commands():  # test_input_commands.py has the files for these.
-        text = text.replace(f"| `{command}` |", "")
     pattern = rf"(?<!`)`(?:(?:sudo )?memqos\s|(?=(?:{'|'.join(COMMANDS)})\s-))([^`]+)`"
     return sorted({" ".join(command.split()) for command in re.findall(pattern, text)})
 

@@ -1,4 +1,4 @@
-"""Run the commands that docs/inputs.md recommends, with correct and with faulty files.
+"""Pass the files that the documentation recommends, with correct and with faulty content.
 
 A command that ignored its file would still pass on a healthy node. So each one must also find a
 fault that is only in the last file that it names, or in the node if it names no file.
@@ -15,7 +15,7 @@ import pytest
 import yaml
 
 from tests.support import installations as nodes
-from tests.support.input_formats import documented_commands
+from tests.support.input_formats import documented_files
 from tests.support.installations import config_text, kubelet_arg, variable, write_node
 from tests.support.nodes import write_files
 from tests.support.program import PROGRAM, memqos
@@ -26,6 +26,23 @@ from tests.support.tools import conda_program
 #: Values of kubeReserved. Only the first one adds up to reservedMemory.
 CORRECT, FAULTY = "412Mi", "2Gi"
 FAULT = "reserved-memory-invalid"
+PLATFORMS = ["kubeadm", "k3s", "RKE2", "EKS", "k0s", "Talos"]
+#: What each entry in the column "Against a node" promises.
+NODE_PLACES = {
+    "Yes": ["node", "copy", "snapshot"],
+    "Not a snapshot": ["node", "copy"],
+    "No": [],
+    "Not tested": [],
+}
+PLAN = "memqos plan-cgroups -f manifests --capacity 64Gi --kubelet-config"
+#: The ways to preview a change that docs/memory-qos.md describes.
+PREVIEWS = [
+    (None, f"{PLAN} config.yaml"),
+    (None, f"{PLAN} config.yaml --diff config.yaml.new"),
+    (None, f"{PLAN} configz.json --diff edited-configz.json"),
+    (None, f"{PLAN} worker.yaml --diff patch.yaml"),
+    ("kubeadm", "memqos plan-cgroups -f pods.json --root node.tar.gz --diff config.yaml.new"),
+]
 POD = {
     "apiVersion": "v1",
     "kind": "Pod",
@@ -63,7 +80,7 @@ def resource(api_version: str, kind: str, **content: Any) -> str:
 
 
 def sample_files(size: str) -> dict[str, str]:
-    """Return each file that the tables name, with `size` as kubeReserved."""
+    """Return each file that the commands name, with `size` as kubeReserved."""
     fields, change = all_fields(size), {"kubeReserved": {"memory": size}}
     config = config_text(fields)
     kubeadm = "kubeadm.k8s.io/v1beta4"
@@ -120,18 +137,29 @@ def installation(platform: str, size: str) -> nodes.Node:
     return layouts[platform]([], config)
 
 
+def commands_for(files: list[str]) -> dict[str, str]:
+    """Return the command that checks these files in each place."""
+    command = "memqos validate-checkpoint" + "".join(f" --kubelet-config {name}" for name in files)
+    return {
+        "alone": command,
+        "node": f"sudo {command}",
+        "copy": f"{command} --root node --kubelet-version 1.36",
+        "snapshot": f"{command} --root node.tar.gz",
+    }
+
+
 def cases() -> list[tuple[str | None, str]]:
-    """Pair each command with each platform of its row, or with None if it reads no node."""
-    pairs: list[tuple[str | None, str]] = []
-    for cell, command in documented_commands():
-        if not command.startswith("sudo ") and "--root" not in command:
-            pairs.append((None, command))
-            continue
-        platforms = ["kubeadm", "k3s", "RKE2", "EKS", "k0s", "Talos"]
-        if cell != "Any":
-            platforms = [name for name in platforms if name in cell]
-        assert platforms, cell
-        pairs.extend((platform, command) for platform in platforms)
+    """Pair each command with each platform that it is for, or with None if it reads no node."""
+    pairs: list[tuple[str | None, str]] = list(PREVIEWS)
+    for platform in PLATFORMS:
+        pairs.extend((platform, commands_for([])[place]) for place in NODE_PLACES["Yes"])
+    for row in documented_files():
+        commands = commands_for(row.files)
+        pairs.append((None, commands["alone"]))
+        for platform in PLATFORMS:
+            if row.platforms == "Any" or platform in row.platforms:
+                places = NODE_PLACES[row.against_a_node]
+                pairs.extend((platform, commands[place]) for place in places)
     return pairs
 
 

@@ -3,6 +3,7 @@
 import json
 import re
 from pathlib import Path
+from typing import NamedTuple
 
 from tests.support.kubelet_header import KUBELET_TYPE
 
@@ -85,11 +86,20 @@ def documented_formats() -> dict[str, list[str]]:
     return {option: inputs.split(", ") for option, inputs in rows}
 
 
-def documented_commands() -> list[tuple[str, str]]:
-    """Return the platform and the command in each row of the tables of commands."""
+class FileRow(NamedTuple):
+    """A row of the table "Which files to pass"."""
+
+    platforms: str
+    files: list[str]
+    against_a_node: str
+
+
+def documented_files() -> list[FileRow]:
+    """Return the combinations of files that the page recommends. All work without a node."""
     text = (ROOT / "docs" / "inputs.md").read_text(encoding="utf-8")
-    # | EKS | A new NodeConfig | `sudo memqos validate-checkpoint ...` |
-    return re.findall(r"^\| (.*) \| .* \| `((?:sudo )?memqos .*)` \|$", text, re.MULTILINE)
+    # | EKS | One or more NodeConfigs | `nodeconfig.yaml` | Yes | Yes |
+    rows = re.findall(r"^\| (.*) \| .* \| `(.*)` \| Yes \| (.*) \|$", text, re.MULTILINE)
+    return [FileRow(platforms, files.split("`, `"), place) for platforms, files, place in rows]
 
 
 FLAGS = dict(argument.split("=", 1) for argument in ARGUMENTS)
