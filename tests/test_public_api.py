@@ -20,7 +20,8 @@ from tests.support.screens import PAGES, ROOT, code_blocks
 
 
 GUIDE = ROOT / "docs/library.md"
-EXAMPLES = sorted((ROOT / "examples/library").glob("*.py"))
+RECIPES = sorted((ROOT / "examples/recipes").glob("*.py"))
+EXAMPLES = [*sorted((ROOT / "examples/library").glob("*.py")), *RECIPES]
 PROGRAMS = [
     *(block for page in PAGES for block in code_blocks(page, "python")),
     *(path.read_text() for path in EXAMPLES),
@@ -100,8 +101,9 @@ def types_in(annotation: Any) -> Iterator[Any]:
         yield from types_in(argument)
 
 
-def test_guide_shows_every_public_function() -> None:
-    called = set(re.findall(r"(\w+)\(", "".join(code_blocks(GUIDE, "python"))))
+def test_guide_or_one_of_its_recipes_shows_every_public_function() -> None:
+    linked = [path.read_text() for path in RECIPES if f"/{path.name})" in GUIDE.read_text()]
+    called = set(re.findall(r"(\w+)\(", "".join([*code_blocks(GUIDE, "python"), *linked])))
 
     assert {function.__name__ for function in FUNCTIONS} - called == set()
 

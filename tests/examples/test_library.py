@@ -236,6 +236,15 @@ def test_documented_program_passes_its_assertions(
 
 
 @pytest.mark.parametrize(
+    "recipe", sorted(ROOT.glob("examples/recipes/*.py")), ids=lambda p: p.name
+)
+def test_recipe_passes_its_assertions(recipe: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(ROOT)
+
+    runpy.run_path(str(recipe))
+
+
+@pytest.mark.parametrize(
     ("old", "new", "expected"),
     [
         ("0.9", "0.8", "values will change"),

@@ -1,0 +1,20 @@
+"""Check only some workloads, by filtering the objects before you pass them.
+
+Keep the LimitRanges, ResourceQuotas and RuntimeClasses, because they change or restrict the sizes
+of the pods. If no pod is left, the result is UNKNOWN, unless you pass `allow_empty=True`.
+You cannot pass the items of `plan.pods`, which do not show mistakes such as a misspelled field.
+"""
+
+from pathlib import Path
+
+import yaml
+
+from memqos import plan_cgroups
+
+
+objects = yaml.safe_load_all(Path("examples/ci/pods.yaml").read_text())
+kinds = {"StatefulSet", "LimitRange", "ResourceQuota", "RuntimeClass"}
+selected = [item for item in objects if item and item["kind"] in kinds]
+
+plan = plan_cgroups({"memoryReservationPolicy": "TieredReservation"}, pods=selected)
+assert [pod.path for pod in plan.pods] == ["StatefulSet/shop/db"]
