@@ -64,6 +64,7 @@ class MissingInput(StrEnum):
     POD_SIZE = "pod-size"
     PODS = "pods"
     PRESSURE = "pressure"
+    REMOTE_PARTS = "remote-parts"
     REMOTE_IOMEM = "remote-iomem"
     QUERIES = "queries"
     POD_PLACEMENT = "pod-placement"

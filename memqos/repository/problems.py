@@ -18,7 +18,7 @@ from memqos.repository.releases.model import Declaration, ReleaseFieldError, Wri
 
 _SCOPE = (
     *(Cause.NOT_DOWNLOADED, Cause.ELSEWHERE, Cause.UNKNOWN_SIZE, Cause.UNKNOWN_POLICY),
-    *(Cause.ASSUMED_LOCAL, Cause.VALUES_IN_CLUSTER),
+    *(Cause.ASSUMED_LOCAL, Cause.VALUES_IN_CLUSTER, Cause.LEFT_OUT),
 )
 # The errors for these are about a chart itself, whatever its values are.
 _WITHOUT_VALUES = (
@@ -38,7 +38,6 @@ class Identity(NamedTuple):
         kind: The noun for what renders it.
         release: The object that declares it, if it is a release, or the object that is at fault.
         is_requested: Whether the user named its directory, or listed it as a chart.
-        is_all_remote: Whether it deploys nothing from the repository, and so is out of scope.
         replaces: The name that its chart or its file has while nothing deploys it.
         included_by: The kustomization that includes `file`, which then cannot be excluded alone.
     """
@@ -48,7 +47,6 @@ class Identity(NamedTuple):
     kind: str
     release: Declaration | None = None
     is_requested: bool = False
-    is_all_remote: bool = False
     replaces: str | None = None
     included_by: str | None = None
 

@@ -144,16 +144,16 @@ def found_target(source: Chart | Kustomization, inventory: Inventory) -> Target:
         is_requested |= inventory.listed_values(directory) is not None
         # A file can be named like "chart+values.yaml", and must not pass for rendered output.
         is_ambiguous = name in inventory.files or (bool(values) and name in inventory.named)
-        is_all_remote, origin = False, paths.real(source.file)
+        origin = paths.real(source.file)
     else:
         name, values = directory, ()
         files = {source.file, *source.input_files(paths)}
         is_ambiguous = name in map(_name_of, (*inventory.charts, *inventory.subcharts))
-        is_all_remote, origin = source.is_all_remote, source.real
+        origin = source.real
     if is_ambiguous:
         name = source.file
     return Target(
-        identity=Identity(name, source.file, kind, None, is_requested, is_all_remote),
+        identity=Identity(name, source.file, kind, None, is_requested),
         source=source,
         file=source.file,
         description=f"{description}, rendered with {join_words(values)}"
@@ -166,6 +166,7 @@ def found_target(source: Chart | Kustomization, inventory: Inventory) -> Target:
             [_names(files, inventory)],
             is_chart=isinstance(source, Chart),
             route=Route(origin),
+            missing_parts=() if isinstance(source, Chart) else source.inputs.missing_parts,
         ),
         values_place=Whereabouts("", [inventory.name_of(file) for file in values]),
     )
@@ -207,6 +208,7 @@ def deployed_target(
             [_names(files, inventory), *written],
             item.provenance.depth,
             route=route,
+            missing_parts=source.inputs.missing_parts,
         ),
         deployment=deployment,
         suffix=suffix,

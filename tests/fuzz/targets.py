@@ -28,6 +28,7 @@ from memqos.cgroup.pressure import parse_pressure
 from memqos.cgroup.values import parse_flat, parse_size
 from memqos.formats import documents, gojson, log_documents, log_envelope
 from memqos.formats.cpu_list import parse_cpu_list
+from memqos.formats.documents import parse_documents
 from memqos.formats.journal import indent_binary_fields
 from memqos.formats.json_stream import JSONStream
 from memqos.formats.k0s_logs import unwrap_k0s
@@ -73,8 +74,18 @@ from memqos.repository.downloads.addresses import require_public_name, server_of
 from memqos.repository.downloads.index import ONLY_CHART, index_with, read_links
 from memqos.repository.downloads.ranges import is_in_range
 from memqos.repository.files.errors import classify_rejection
-from memqos.repository.kustomizations.fields import is_leftover_patch, is_remote, references
+from memqos.repository.kustomizations.fields import (
+    is_inline,
+    is_leftover_patch,
+    is_remote,
+    references,
+)
 from memqos.repository.kustomizations.listing import FolderListing
+from memqos.repository.kustomizations.unmatched_patches import (
+    UnmatchedPatch,
+    patches_without_target,
+    without_patch,
+)
 from memqos.repository.releases.model import OutOfScopeError
 from memqos.repository.releases.secrets import has_plain_values, secret_text
 from memqos.repository.releases.template_patches import can_set_release, effective_part
@@ -194,11 +205,19 @@ def load_kustomization(data: bytes) -> None:
     (directory / "kustomization.yaml").write_bytes(data)
     item = KustomizationLoader(str(directory)).load(str(directory))
     assert all(Path(path).is_relative_to(directory) for path in item.inputs.paths)
-    for location, _ in () if item.problems else references(item.data):
+    if item.problems:
+        return
+    # These are what Kustomize gets: at first, and after a patch has matched nothing.
+    patches = {}
+    for source in filter(is_inline, patches_without_target(item.data)):
+        patches[source] = parse_documents(source.encode("utf-8", "replace"), "patch")
+    unmatched = UnmatchedPatch.from_error(data.decode("utf-8", "replace"))
+    identifier = unmatched.identifier if unmatched else "Pod.v1.[noGrp]/a.[noNs]"
+    rest = without_patch(item.data, identifier, patches) if isinstance(item.data, dict) else None
+    for location, _ in (*references(item.data), *references(rest)):
         assert not is_remote(str(location)), location
-        assert Path(os.path.normpath(directory / str(location))).is_relative_to(directory), (
-            location
-        )
+        path = Path(os.path.normpath(directory / str(location)))
+        assert is_inline(str(location)) or path.is_relative_to(directory), location
 
 
 def check_releases(data: bytes) -> None:
@@ -619,6 +638,11 @@ TARGETS = (
             "patches: [{path: b.yaml, target: {kind: Pod}}, {patch: 'kind: Pod'}]\n"
             "secretGenerator: [{files: [key=c], envs: [d]}]\n"
             "transformers: ['{kind: PatchTransformer, path: e.yaml}']\n",
+            "bases: [github.com/a]\nconfigMapGenerator: [{name: a, files: ['k=http://a/b', c]}]\n"
+            "generators: ['{apiVersion: viaduct.ai/v1, kind: ksops, files: [\"kind: Secret\"]}']\n"
+            "replacements: [{targets: [{fieldPaths: [metadata.name]}]}]\n",
+            "patchesStrategicMerge: [&p '{apiVersion: v1, kind: Pod, metadata: {name: a}}']\n"
+            "patches: [{patch: *p}]\n# accumulation of path 'a': no matches for Id a/b.[noNs];\n",
             "patches: [{path: 'a: b/../c'}]\npatchesStrategicMerge: ['{a/../b', \"a\\n/..\"]\n",
         ),
     ),

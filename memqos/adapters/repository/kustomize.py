@@ -13,8 +13,7 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Mapping, Sequence
 from itertools import islice
 from threading import Event
 
@@ -22,7 +21,7 @@ from memqos.adapters.fs.files import read_file
 from memqos.adapters.repository.kustomize_loader import KustomizationLoader
 from memqos.adapters.repository.tools import find_tool, run_tool
 from memqos.adapters.repository.workspace import Workspace, open_workspace
-from memqos.errors import MemqosError
+from memqos.errors import MemqosError, redact_url
 from memqos.formats.documents import Document, parse_documents
 from memqos.repository.files.errors import Cause, RenderError
 from memqos.repository.kustomizations.fields import (
@@ -31,14 +30,19 @@ from memqos.repository.kustomizations.fields import (
     is_inline,
     replaceable_files,
 )
+from memqos.repository.kustomizations.missing_parts import remote_urls
 from memqos.repository.kustomizations.model import Kustomization
 from memqos.repository.kustomizations.rewriting import (
     chart_files,
     near_locations,
-    patches_without_target,
     with_charts_as_resources,
     with_locations,
-    with_optional_patches,
+)
+from memqos.repository.kustomizations.unmatched_patches import (
+    UNMATCHED,
+    UnmatchedPatch,
+    patches_without_target,
+    without_patch,
 )
 
 
@@ -46,10 +50,14 @@ _KUSTOMIZATION_FILE = "kustomization.yaml"
 # An error of Kustomize repeats this for each base on the way to its cause, so it is removed:
 #   accumulating resources: accumulation err='accumulating resources from 'base': '/repo/base'
 #   must resolve to a file': recursed accumulation of path '/repo/base':
+# For a patch that matches nothing, the last path stays at first, because it says whose that is.
+_PLACE = r"recursed accumulation of path '[^']*': "
 _ACCUMULATING = (
     r"accumulating resources: accumulation err='accumulating resources from '[^']*': "
-    r"'[^']*' must resolve to a file': (recursed accumulation of path '[^']*': )?"
+    rf"'[^']*' must resolve to a file': ({_PLACE}(?!{UNMATCHED}))?"
 )
+# Each patch for an object that was left out costs one more build.
+_MAX_BUILDS = 100
 
 
 def render_kustomization(
@@ -79,13 +87,34 @@ def render_kustomization(
     with open_workspace(kustomization.root, stop) as workspace:
         _copy_inputs(kustomization, workspace)
         _rewrite(kustomization, workspace, charts, loads_any_file=loads_any_file)
-        copied_directory = workspace.locate(kustomization.real)
-        _check_copy(workspace, copied_directory)
-        _write_origin_overlay(workspace, copied_directory)
-        program = find_tool("kustomize", "kubectl")
-        verb = "build" if os.path.basename(program) == "kustomize" else "kustomize"
-        noise = f"{_ACCUMULATING}|{re.escape(workspace.copy + os.sep)}"
-        return run_tool([program, verb, "."], workspace.scratch, stop, noise=noise)
+        _write_origin_overlay(workspace, workspace.locate(kustomization.real))
+        lacking_charts = _lacking_charts(kustomization, charts)
+        for _ in range(_MAX_BUILDS):
+            _check_copy(workspace, workspace.locate(kustomization.real))
+            try:
+                return _build(workspace, stop)
+            except RenderError as failure:
+                error = failure
+            if not _drop_unmatched_patch(error, kustomization, lacking_charts, workspace):
+                break
+        raise _reported(error, kustomization)
+
+
+def _build(workspace: Workspace, stop: Event) -> bytes:
+    program = find_tool("kustomize", "kubectl")
+    verb = "build" if os.path.basename(program) == "kustomize" else "kustomize"
+    noise = f"{_ACCUMULATING}|{re.escape(workspace.copy + os.sep)}"
+    return run_tool([program, verb, "."], workspace.scratch, stop, noise=noise)
+
+
+def _reported(error: RenderError, kustomization: Kustomization) -> RenderError:
+    """Return the error to report. If something remote was left out, that may be its cause."""
+    reason = re.sub(_PLACE, "", error.tool_message)
+    url = next(remote_urls(kustomization.inputs.missing_parts), None)
+    if url is None or error.cause is not Cause.KUSTOMIZE:
+        return RenderError(re.sub(_PLACE, "", str(error)), error.cause, reason)
+    message = f"without {redact_url(url)}, which is remote, Kustomize failed: {reason}"
+    return RenderError(message, Cause.REMOTE, reason)
 
 
 def _copy_inputs(kustomization: Kustomization, workspace: Workspace) -> None:
@@ -122,8 +151,7 @@ def _rewrite(
                 files |= chart_files(number, objects or ())
             for location, text in files.items():
                 workspace.add_text(os.path.join(directory, location), os.fsdecode(text))
-            patches = _optional_patches(data, directory, workspace, lacks_chart=None in charts)
-            data = with_optional_patches(with_charts_as_resources(data, list(files)), patches)
+            data = with_charts_as_resources(data, list(files))
         if loads_any_file and original.distant_files:
             locations = near_locations(original, workspace.root)
             for location, path in original.distant_files.items():
@@ -131,29 +159,57 @@ def _rewrite(
                     workspace.add_file(os.path.join(directory, locations[location]), copied)
             data = with_locations(data, locations)
         if original.is_edited or data is not original.document.data:
-            workspace.replace_text(opened, json.dumps(data, ensure_ascii=False))
+            _replace_kustomization(opened, data, workspace)
 
 
-def _optional_patches(
-    data: object, directory: str, workspace: Workspace, *, lacks_chart: bool
-) -> dict[str, list[Document]]:
-    """Parse the patches whose objects memqos may have left out of the output of the charts."""
-    contents = {}
-    for source in patches_without_target(data):
-        with suppress(MemqosError):  # Kustomize reports it.
-            if is_inline(source):
-                content = source.encode("utf-8", "replace")
-            else:
-                path = os.path.normpath(os.path.join(directory, source))
-                content = read_file(workspace.locate(path))
-            if lacks_chart or b"CustomResourceDefinition" in content:
-                contents[source] = parse_documents(content, "patch")
-    return contents
+def _replace_kustomization(path: str, data: Mapping[str, object], workspace: Workspace) -> None:
+    # Kustomize rejects a base with only empty lists, such as one whose parts were all left out.
+    workspace.replace_text(path, json.dumps({"metadata": {}, **data}, ensure_ascii=False))
+
+
+def _lacking_charts(
+    kustomization: Kustomization, charts: Sequence[Sequence[bytes] | None]
+) -> set[str]:
+    """Return the opened paths of the kustomizations with a chart whose objects are unknown."""
+    originals = kustomization.inputs.originals.items()
+    owners = (opened for opened, original in originals for _ in original.charts)
+    return {opened for opened, objects in zip(owners, charts, strict=False) if objects is None}
+
+
+def _drop_unmatched_patch(
+    error: RenderError, top: Kustomization, lacking_charts: set[str], workspace: Workspace
+) -> bool:
+    """Take the patch that an error is about out of the copy, if its object may be left out."""
+    patch = UnmatchedPatch.from_error(error.tool_message)
+    if patch is None:
+        return False
+    copies = {workspace.locate(real): item for real, item in top.family().items()}
+    owner = copies.get(os.path.join(workspace.copy, patch.directory))
+    if owner is None or not patch.is_excused(owner, top, lacking_charts):
+        return False
+
+    def parse(source: str) -> list[Document]:
+        if is_inline(source):
+            return parse_documents(source.encode("utf-8", "replace"), "patch")
+        path = os.path.normpath(os.path.join(owner.real, source))
+        return parse_documents(read_file(workspace.locate(path)), "patch")
+
+    name = os.path.basename(owner.file) if owner.document else _KUSTOMIZATION_FILE
+    try:
+        data = parse(name)[0].data
+        contents = {source: parse(source) for source in patches_without_target(data)}
+    except MemqosError:
+        return False
+    rest = without_patch(data, patch.identifier, contents)
+    _replace_kustomization(os.path.join(owner.real, name), rest, workspace)
+    return rest != data
 
 
 def _check_copy(workspace: Workspace, copied_directory: str) -> None:
     """Check the very files that Kustomize will see, because it can still follow ".." and URLs."""
-    problems = list(KustomizationLoader(workspace.copy).load(copied_directory).problems)
+    copy = KustomizationLoader(workspace.copy).load(copied_directory)
+    downloads = map(redact_url, remote_urls(copy.inputs.missing_parts))
+    problems = [*copy.problems, *(f"memqos cannot leave out {url}" for url in downloads)]
     if problems:
         raise RenderError(problems[0].replace(workspace.copy + os.sep, ""), Cause.REFUSED)
 

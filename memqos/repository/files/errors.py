@@ -37,12 +37,14 @@ class Cause(StrEnum):
     PATCH = "invalid-patch"  # a patch of a deployer or of a post-renderer
     DEPLOYMENT = "deployed-folder"  # Something else keeps a deployer's folder from building.
     TEMPLATE_PATCH = "template-patch"
+    REMOTE_VALUES = "remote-values"  # A release or a variable may read what was left out.
     UNDEFINED_VARIABLE = "undefined-variable"
     # These must be corrected.
     REFUSED = "refused"  # The kustomization is unsafe or invalid.
     UNUSABLE = "unusable"  # any other error
     # These are scope, because the input does not have what is missing.
     NOT_DOWNLOADED = "not-downloaded"
+    LEFT_OUT = "left-out"  # the remote parts of a kustomization
     ELSEWHERE = "elsewhere"
     UNKNOWN_SIZE = "unknown-size"
     UNKNOWN_POLICY = "unknown-policy"
@@ -134,13 +136,16 @@ def respell_hints(text: str, respell: Callable[[str], str], settings_file: str) 
     return text.replace(" .memqos.yaml", f" {settings_file}")
 
 
-def check_output_hint(source: str) -> str:
-    """Return the words that tell the user to check the output of a file that memqos cannot render.
+def check_output_hint(source: str | None) -> str:
+    """Return the words that tell the user to check output that memqos cannot render.
 
-    This is the only advice that may mention saving such output, which can have Secrets.
+    `source` is the file to exclude then, if it would leave the result open. This is the only
+    advice that may mention saving such output, which can have Secrets.
     """
+    second_step = "keep that as a second step of your check"
+    steps = f"{second_step}, and {exclude_hint(source)}" if source else f"and {second_step}"
     return (
-        "pipe the output to the same memqos command with - as its path, keep that as a second "
-        f"step of your check, and {exclude_hint(source)}. If you commit the output as a .yaml "
-        "file instead, remove its Secrets first, and renew it after each change"
+        f"pipe the output to the same memqos command with - as its path, {steps}. If you commit "
+        "the output as a .yaml file instead, remove its Secrets first, and renew it after each "
+        "change"
     )

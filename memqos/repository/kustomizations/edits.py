@@ -49,11 +49,6 @@ class Edits:
         """The `patches` as data."""
         return list(map(json.loads, self.patches))
 
-    @property
-    def may_set_size(self) -> bool:
-        """Whether a patch mentions a size. Most deployers patch only settings of their own."""
-        return any(map(mentions_size, self.patches))
-
     def apply(self, data: object) -> dict[str, object]:
         """Return the content of a kustomization with these changes."""
         edited = with_items(data, "patches", self.entries)

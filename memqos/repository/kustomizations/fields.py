@@ -68,11 +68,6 @@ _NESTED_FIELDS = (
 )
 _HELM_FIELDS = ("helmcharts", "helmchartinflationgenerator")  # The second is deprecated.
 _LISTING_FIELDS = {"apiversion", "bases", "kind", "metadata", "resources"}
-# Fields that change only the names, labels or images of objects.
-_RENAMING_FIELDS = {
-    *("commonannotations", "commonlabels", "images", "labels"),
-    *("nameprefix", "namespace", "namesuffix"),
-}
 _NEED_SELECTOR = ("DaemonSet", "Deployment", "ReplicaSet", "StatefulSet")
 # The start of "https://example.com/a.yaml", "git::...", any other "scheme://",
 # "github.com/org/repo/base?ref=v1" or "git@example.com:org/repo.git".
@@ -150,21 +145,6 @@ def is_leftover_patch(data: object) -> bool:
 def only_lists_resources(data: object) -> bool:
     """Return whether a kustomization outputs its resources without changing them."""
     return all(key in _LISTING_FIELDS for key, _ in _flattened_fields(data))
-
-
-def adds_no_content(data: object) -> bool:
-    """Return whether a kustomization only lists and renames resources and remote Helm charts.
-
-    A chart that gets any values does not count, because they can change its pods.
-    """
-    for key, value in _flattened_fields(data):
-        if key == "helmcharts":
-            chart = dict(_flattened_fields(value))
-            if not chart.get("repo") or any("values" in field for field in chart):
-                return False
-        elif key not in _LISTING_FIELDS | _RENAMING_FIELDS:
-            return False
-    return True
 
 
 def references(data: object) -> Iterator[Reference]:

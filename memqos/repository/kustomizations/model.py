@@ -16,7 +16,8 @@ from memqos.formats.fields import list_at
 from memqos.manifests.tracing.patches import Patch
 from memqos.repository.files.errors import Cause, RenderError
 from memqos.repository.files.paths import Paths
-from memqos.repository.kustomizations.fields import Use, key_in
+from memqos.repository.kustomizations.fields import Use, is_component, key_in
+from memqos.repository.kustomizations.missing_parts import MissingPart
 
 
 class Original(NamedTuple):
@@ -49,6 +50,7 @@ class Inputs:
         manifests: Those of `paths` that are files with resources or patches.
         files: The real path of each file to copy, including kustomizations, by its opened path.
         missing: The opened paths that do not exist, each with its use.
+        missing_parts: What was left out, so that the rest can be built. The values are unused.
         linked_bases: The bases that Kustomize reaches through a link, by their opened paths.
         patches: The patches, in the order in which they are applied, by the file and JSON path of
             their entries. Several entries can name one patch file.
@@ -59,6 +61,7 @@ class Inputs:
     manifests: set[str] = Factory(set)
     files: dict[str, str] = Factory(dict)
     missing: set[tuple[str, Use]] = Factory(set)
+    missing_parts: dict[MissingPart, None] = Factory(dict)
     linked_bases: dict[str, Kustomization] = Factory(dict)
     patches: dict[tuple[str, str], Patch] = Factory(dict)
     originals: dict[str, Original] = Factory(dict)
@@ -69,6 +72,7 @@ class Inputs:
         self.manifests |= other.manifests
         self.files |= other.files
         self.missing |= other.missing
+        self.missing_parts |= other.missing_parts
         self.linked_bases |= other.linked_bases
         self.patches |= other.patches
         self.originals |= other.originals
@@ -83,16 +87,17 @@ class Kustomization:
         real: The real path of that directory.
         root: The real path of its repository.
         file: The shown path of the kustomization file.
-        data: The content of that file.
-        document: That content with its lines, or None if the file cannot be parsed.
+        data: The content of that file, as it is built.
+        document: The written content with its lines, or None if the file cannot be parsed.
         inputs: What it refers to.
+        bases: The bases and components that it lists itself, by their real directories.
         problems: Why it or a base must not be rendered, by message, in the order of discovery.
         distant_files: See `Original`.
         is_listing: Whether memqos has made it, to list the manifests in the directory.
         selection: The `FolderListing.selection`, if it lists only a part of them.
         changes_resources: Whether it or a base does more than list resources.
         needs_helm: Whether it or a base has a Helm chart.
-        has_inline_content: Whether it or a base has more than `adds_no_content` allows.
+        replaces_sizes: Whether it or one of its components has a replacement for a size.
     """
 
     directory: str
@@ -102,27 +107,19 @@ class Kustomization:
     data: object = None
     document: Document | None = None
     inputs: Inputs = Factory(Inputs)
+    bases: dict[str, Kustomization] = Factory(dict)
     problems: dict[str, Cause] = Factory(dict)
     distant_files: dict[str, str] = Factory(dict)
     is_listing: bool = False
     selection: str = ""
     changes_resources: bool = False
     needs_helm: bool = False
-    has_inline_content: bool = False
+    replaces_sizes: bool = False
 
     @property
     def extent(self) -> str:
         """What it stands for: the path `real`, or else the selected part of that directory."""
         return self.real + self.selection
-
-    @property
-    def is_all_remote(self) -> bool:
-        """Whether it needs a download, and has no local manifest, patch or value."""
-        has_files = self.inputs.manifests or self.inputs.missing
-        causes = set(self.problems.values())
-        if has_files or self.has_inline_content or causes - {Cause.REMOTE}:
-            return False
-        return Cause.REMOTE in causes
 
     @property
     def listed_paths(self) -> set[str]:
@@ -137,6 +134,15 @@ class Kustomization:
         problem = min(problems, key=lambda item: problems[item] is not Cause.REFUSED, default=None)
         return None if problem is None else RenderError(problem, problems[problem])
 
+    def family(self) -> dict[str, Kustomization]:
+        """Return it and its bases at any depth, by their real directories."""
+        found, pending = {self.real: self}, [self]
+        while pending:
+            new = {real: item for real, item in pending.pop().bases.items() if real not in found}
+            found |= new
+            pending += new.values()
+        return found
+
     def input_files(self, paths: Paths) -> set[str]:
         """Return its files, as a search names them."""
         return {paths.shown(file, self.directory) for file in self.inputs.files.values()}
@@ -147,8 +153,9 @@ class Kustomization:
 
     def include(self, base: Kustomization) -> None:
         """Take over what was found in a base."""
+        self.bases[base.real] = base
+        self.replaces_sizes |= base.replaces_sizes and is_component(base.data)
         self.inputs.update(base.inputs)
         self.problems |= base.problems
         self.changes_resources |= base.changes_resources
         self.needs_helm |= base.needs_helm
-        self.has_inline_content |= base.has_inline_content

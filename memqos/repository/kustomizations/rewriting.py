@@ -6,16 +6,14 @@ copied next to the kustomization, and the output of a chart becomes a list of re
 
 from __future__ import annotations
 
-import json
 import posixpath
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from memqos.base._util import parse_int
-from memqos.formats.documents import Document
-from memqos.formats.fields import list_at, lookup, map_strings, text_at
-from memqos.repository.kustomizations.fields import is_inline, key_in, with_items
+from memqos.formats.fields import map_strings
+from memqos.repository.kustomizations.fields import key_in, with_items
 from memqos.repository.kustomizations.model import Original
 from memqos.repository.kustomizations.output import CHART_OUTPUTS, NEAR_FILES, split_objects
 
@@ -56,7 +54,7 @@ def with_charts_as_resources(data: object, locations: Sequence[str]) -> dict[str
     rewritten = with_items(data, "resources", locations)
     for field in ("helmCharts", "helmGlobals"):
         rewritten.pop(key_in(data, field), None)
-    return rewritten or {"resources": []}
+    return rewritten
 
 
 def split_by_chart(output: bytes, count: int) -> tuple[bytes, list[list[tuple[int, bytes]]]]:
@@ -73,35 +71,3 @@ def split_by_chart(output: bytes, count: int) -> tuple[bytes, list[list[tuple[in
         else:
             own.append(text)
     return b"---\n".join(own), charts
-
-
-def patches_without_target(data: object) -> Iterator[str]:
-    """Yield the location or the text of each patch that fails if its object is missing."""
-    for entry in _patches(data):
-        if not entry.get("target"):
-            yield text_at(entry, "path") or text_at(entry, "patch")
-
-
-def with_optional_patches(
-    data: dict[str, object], contents: Mapping[str, Sequence[Document]]
-) -> dict[str, object]:
-    """Give some of the `patches_without_target` a target, so that they may match nothing."""
-    patches: list[object] = []
-    for entry in _patches(data):
-        source = text_at(entry, "path") or text_at(entry, "patch")
-        if entry.get("target") or source not in contents:
-            patches.append(entry)
-            continue
-        for patch in (document.data for document in contents[source]):
-            target = {"kind": lookup(patch, "kind"), "name": lookup(patch, "metadata", "name")}
-            patches.append({**entry, "path": "", "patch": json.dumps(patch), "target": target})
-    rewritten = {**data, key_in(data, "patches"): patches}
-    rewritten.pop(key_in(data, "patchesStrategicMerge"), None)
-    return rewritten
-
-
-def _patches(data: object) -> Iterator[dict[str, Any]]:
-    """Yield the patches in the form of the field ``patches``, in the order of their use."""
-    for text in map(str, list_at(data, key_in(data, "patchesStrategicMerge"))):
-        yield {"patch" if is_inline(text) else "path": text}
-    yield from (item for item in list_at(data, key_in(data, "patches")) if isinstance(item, dict))

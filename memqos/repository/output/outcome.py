@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from attrs import evolve, frozen
 
-from memqos.errors import InputError, MemqosError, MissingDependencyError
+from memqos.errors import InputError, MemqosError, MissingDependencyError, redact_url
 from memqos.formats.documents import Document
 from memqos.manifests.amounts import Sizes
 from memqos.manifests.manifest_set import ManifestSet
@@ -175,6 +175,7 @@ def _read_objects(target: Target, output: ToolOutput, inventory: Inventory) -> O
             return _failure(target, unbuilt_folder(error), inventory)
         problems.append(render_problem(target.identity, error))
         return Outcome(target, None, tuple(problems), tuple(declarations))
+    problems += _remote_parts(target, inventory)
     manifests = _without_excluded(manifests, target, inventory)
     if target.chart:
         manifests = _without_unknown_namespaces(manifests)
@@ -187,6 +188,17 @@ def _read_objects(target: Target, output: ToolOutput, inventory: Inventory) -> O
         sizes=sizes,
         replaced_sizes=_replaced_sizes(target, output, manifests, inventory),
     )
+
+
+def _remote_parts(target: Target, inventory: Inventory) -> Iterator[Problem]:
+    """Yield what was left out. A check that must see all pods cannot do without a resource."""
+    subject = target.identity._replace(name=target.provenance.route.family or target.name)
+    for part in target.provenance.missing_parts:
+        url = redact_url(part.url)
+        if part.has_any_objects and inventory.options.must_render:
+            yield Problem.of(Cause.REMOTE, f"it refers to {url}, which is remote", subject)
+        elif url:
+            yield Problem.of(Cause.LEFT_OUT, url, subject)
 
 
 def _replaced_sizes(
@@ -301,7 +313,8 @@ def with_syntax_error(outcome: Outcome, error: MemqosError) -> Outcome:
 
 
 def _is_about(target: Target, problem: Problem, *, is_listed: bool) -> bool:
-    return _is_subject(target, problem) and (problem.is_acceptable or is_listed)
+    is_failure = _is_subject(target, problem) and not problem.is_scope
+    return is_failure and (problem.is_acceptable or is_listed)
 
 
 def _is_subject(target: Target, problem: Problem) -> bool:

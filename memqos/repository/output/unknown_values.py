@@ -146,6 +146,11 @@ def _undefined_sizes(item: Declaration, variables: Variables, result: Substitute
 def _unknown_size(target: Target, cause: Cause = Cause.UNKNOWN_SIZE) -> Problem:
     deployment = target.deployment
     subject = Identity.of_object(deployment.deployer) if deployment else target.identity
+    owner = target.identity.release or target
+    if (variables := owner.provenance.route.variables) and variables.has_remote:
+        return Problem.of(
+            Cause.REMOTE_VALUES, "a ConfigMap in substituteFrom may be remote", subject
+        )
     return Problem.of(cause, "", subject)
 
 

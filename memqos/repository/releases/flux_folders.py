@@ -15,7 +15,7 @@ from memqos.repository.files.facts import RepositoryFiles
 from memqos.repository.kustomizations.edits import Edits, inline_patches
 from memqos.repository.releases.deployer import Deployer
 from memqos.repository.releases.model import Cluster, Declaration, Folder, OutOfScopeError
-from memqos.repository.releases.references import References
+from memqos.repository.releases.references import References, remote_keys
 from memqos.repository.releases.source_paths import components_of
 from memqos.repository.releases.variables import Value, Variables
 
@@ -60,7 +60,7 @@ def _variables(item: Declaration, references: References) -> Variables:
     """Merge the variables. A later ConfigMap overrides an earlier one, and inline ones do last."""
     post_build = lookup(item.body, "spec", "postBuild")
     values: dict[str, Value | None] = {}
-    is_complete = True
+    is_complete, has_remote = True, False
     for entry in list_at(post_build, "substituteFrom"):
         config_map = _referenced(entry, "ConfigMap", item, references)
         # Something in the cluster can fill an empty ConfigMap.
@@ -68,9 +68,13 @@ def _variables(item: Declaration, references: References) -> Variables:
             values.update(_values_in(config_map.body["data"], config_map))
         else:
             is_complete = False
+        if keys := remote_keys(entry, config_map, item):
+            values.update(dict.fromkeys(keys))
+            is_complete, has_remote = False, True
     values.update(_values_in(lookup(post_build, "substitute"), item))
     is_forced = lookup(post_build, "substituteStrategy") == "Always"
-    return Variables(values, is_complete, is_active=bool(values) or is_forced or not is_complete)
+    is_active = bool(values) or is_forced or not is_complete
+    return Variables(values, is_complete, is_active, has_remote)
 
 
 def _referenced(

@@ -14,6 +14,7 @@ from memqos.formats.fields import list_at, lookup, text_at
 from memqos.formats.helm_values import Parameter, value_at
 from memqos.manifests.kinds import DATA_KINDS
 from memqos.manifests.names import PLACEHOLDER
+from memqos.repository.files.errors import Cause
 from memqos.repository.files.facts import Facts
 from memqos.repository.releases.model import (
     Declaration,
@@ -22,12 +23,13 @@ from memqos.repository.releases.model import (
     OutOfScopeError,
     ReleaseFieldError,
     ValuesText,
+    WrittenError,
 )
 from memqos.repository.releases.placeholders import (
     without_variables,
     yaml_without_variables,
 )
-from memqos.repository.releases.references import References, without_hash
+from memqos.repository.releases.references import References, remote_keys, without_hash
 from memqos.repository.releases.secrets import (
     has_plain_values,
     is_example,
@@ -66,9 +68,17 @@ def find_holder(
         )
         mistakes.append(ReleaseFieldError(f"{field}.name", message))
         return None
+    holder = _find(entry, item, references)
+    if not remote_keys(entry, holder, item).isdisjoint(("", _values_key(entry))):
+        message = (
+            f"the text under {_values_key(entry)} in the {kind} {without_hash(name)} may be remote"
+        )
+        mistakes.append(WrittenError(field, message, Cause.REMOTE_VALUES, None))
+        return None
     if kind == "Secret":
-        return _find_secret(entry, item, references, facts)
-    holder = references.find(entry, item)
+        if holder is None or is_example(holder, item, references):
+            return None
+        return holder if _is_stated(entry, holder, facts) else None
     # Something in the cluster can fill an empty ConfigMap.
     has_data = holder is not None and bool(holder.body.get("data"))
     is_required = lookup(entry, "optional") is not True
@@ -81,16 +91,13 @@ def find_holder(
     return holder
 
 
-def _find_secret(
-    entry: object, item: Declaration, references: References, facts: Facts
-) -> Declaration | None:
+def _find(entry: object, item: Declaration, references: References) -> Declaration | None:
     try:
-        secret = references.find(entry, item)
-    except OutOfScopeError:  # An example often stands beside the encrypted Secret.
-        return None
-    if secret is None or is_example(secret, item, references):
-        return None
-    return secret if _is_stated(entry, secret, facts) else None
+        return references.find(entry, item)
+    except OutOfScopeError:
+        if lookup(entry, "kind") == "Secret":  # An example often stands beside the encrypted one.
+            return None
+        raise
 
 
 def _is_stated(entry: object, secret: Declaration, facts: Facts) -> bool:

@@ -19,6 +19,7 @@ from memqos.repository.files.errors import Cause
 from memqos.repository.files.facts import RepositoryFiles
 from memqos.repository.kustomizations.edits import NO_EDITS, Edits
 from memqos.repository.kustomizations.listing import FolderListing
+from memqos.repository.kustomizations.missing_parts import MissingPart
 from memqos.repository.releases.variables import SubstitutedSize, Variables
 
 
@@ -54,6 +55,7 @@ class Provenance(NamedTuple):
         depth: How many releases were rendered on the way to it.
         is_chart: Whether Helm rendered it.
         route: How it is deployed.
+        missing_parts: What its build has left out.
     """
 
     name: str
@@ -62,6 +64,7 @@ class Provenance(NamedTuple):
     depth: int = 0
     is_chart: bool = False
     route: Route = Route()
+    missing_parts: Collection[MissingPart] = ()
 
 
 @frozen(eq=False)

@@ -130,6 +130,19 @@ class References:
         return is_deployed and any((*name, folder) in self._folders for folder in nearer)
 
 
+def remote_keys(reference: object, holder: Declaration | None, referrer: Declaration) -> set[str]:
+    """Return the keys of a ConfigMap or a Secret that may have been left out as remote.
+
+    An empty string stands for any key. `holder` is the object, if the repository has it.
+    """
+    kind = text_at(reference, "kind")
+    if holder is None:
+        may_be_in_base = any(part.has_any_objects for part in referrer.provenance.missing_parts)
+        return {""} if kind == "ConfigMap" and may_be_in_base else set()
+    parts = holder.provenance.missing_parts
+    return {part.key for part in parts if part.url and part.is_in(kind, holder.name)}
+
+
 def without_hash(name: str) -> str:
     """Return the name of a generated object without the suffix that changes with its content."""
     return _NAME_HASH.sub("", name)

@@ -89,11 +89,13 @@ class Variables(NamedTuple):
         values: The variables that the repository defines. A value that it does not show is None.
         is_complete: Whether the cluster cannot define any other.
         is_active: Whether Flux substitutes at all. Without a variable, it skips even defaults.
+        has_remote: Whether some may be in a remote part that was left out.
     """
 
     values: Mapping[str, Value | None]
     is_complete: bool
     is_active: bool
+    has_remote: bool = False
 
     def leaves_undefined(self, name: str) -> bool:
         """Return whether it is certain that a variable gets no value."""

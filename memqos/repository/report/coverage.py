@@ -20,6 +20,7 @@ _RELEASE_LINE = re.compile(r"""(?m)^kind: *["']?HelmRelease\b""")
 _CAVEATS = (
     Cause.ASSUMED_LOCAL,
     Cause.VALUES_IN_CLUSTER,
+    Cause.LEFT_OUT,
     Cause.UNKNOWN_SIZE,
     Cause.UNKNOWN_POLICY,
     Cause.INVALID_OUTPUT,

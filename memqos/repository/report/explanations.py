@@ -182,6 +182,10 @@ def _move_to_template(_case: Case) -> Advice:
     return fix("Set that in spec.template instead, or accept this finding.")
 
 
+def _commit_values(_case: Case) -> Advice:
+    return fix("Commit that ConfigMap or file to the repository, or accept this finding.")
+
+
 def _define_variable(_case: Case) -> Advice:
     return fix(
         "Correct the name, or define the variable under spec.postBuild.substitute in the Flux "
@@ -201,7 +205,7 @@ class _Explanation(NamedTuple):
 
 
 _EXPLANATIONS = {
-    Cause.REMOTE: _Explanation(_build_yourself, "they need a remote base or file"),
+    Cause.REMOTE: _Explanation(_build_yourself, "they need something remote"),
     Cause.HELM_CHARTS: _Explanation(_build_yourself, "Kustomize would have to run Helm"),
     Cause.OUTSIDE_FILE: _Explanation(
         _build_yourself, "Kustomize refused a file in another directory", reason=Cause.KUSTOMIZE
@@ -258,6 +262,9 @@ _EXPLANATIONS = {
         "its templatePatch can set a namespace that has a LimitRange or a quota",
         "memqos cannot apply its templatePatch",
     ),
+    Cause.REMOTE_VALUES: _Explanation(
+        _commit_values, "a variable in a size may be remote", "some of its values may be remote"
+    ),
     Cause.UNDEFINED_VARIABLE: _Explanation(_define_variable),
     Cause.INVALID_OUTPUT: _Explanation(_correct_object, reason=Cause.INVALID_RELEASE),
 }
@@ -286,7 +293,6 @@ def as_finding(case: Case) -> Finding:
         pod=subject.name,
         location=location,
         evidence=evidence,
-        leaves_open=not subject.is_all_remote,
         has_generic_diagnosis=bool(_tool_message(problem))
         and not (case.verbose or problem.can_quote_secret),
         former_subject=subject.replaces,
@@ -308,13 +314,10 @@ def _message(case: Case) -> str:
     if case.subject.release:
         because = explanation.for_release
         return f"This release was not rendered because {because}, so its pods were not checked."
-    message = (
+    return (
         f"These manifests were not rendered because {explanation.because}, so their pods were not "
         "checked."
     )
-    if case.subject.is_all_remote:
-        message += " None of them is in the repository, so this does not leave the result open."
-    return message
 
 
 def _diagnosis(case: Case) -> str:

@@ -15,7 +15,7 @@ from memqos.reporting.findings import Finding, Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 from memqos.reporting.report import Report
 from memqos.repository.files.environments import seems_to_be_environment
-from memqos.repository.files.errors import Cause, respell_hints
+from memqos.repository.files.errors import Cause, check_output_hint, respell_hints
 from memqos.repository.files.omissions import list_paths
 from memqos.repository.files.paths import Paths
 from memqos.repository.problems import Identity, Problem
@@ -44,7 +44,7 @@ _NOT_BY_ITSELF = {
 }
 # These hide no workload. An unused component is also listed as unplanned.
 _ROUTINE = (SkipReason.LIBRARY_CHART, SkipReason.UNUSED_COMPONENT)
-ASSUMPTIONS = (Cause.ASSUMED_LOCAL, Cause.VALUES_IN_CLUSTER, Cause.UNKNOWN_POLICY)
+ASSUMPTIONS = (Cause.LEFT_OUT, Cause.ASSUMED_LOCAL, Cause.VALUES_IN_CLUSTER, Cause.UNKNOWN_POLICY)
 
 
 @frozen(kw_only=True)
@@ -113,8 +113,8 @@ class ScanRecord:
 
     @property
     def failures(self) -> list[Problem]:
-        """The problems that are not about releases."""
-        return [problem for problem in self.problems if problem.release is None]
+        """The problems that are neither about releases nor scope."""
+        return [item for item in self.problems if item.release is None and not item.is_scope]
 
     @property
     def is_conclusive(self) -> bool:
@@ -216,7 +216,27 @@ class ScanRecord:
                 "are variables"
             )
             notes.append(Note(message, is_essential=True))
-        return Report(skipped=skipped, notes=notes)
+        return Report(skipped=skipped, notes=notes) + self._remote_parts()
+
+    def _remote_parts(self) -> Report:
+        """Count what was left out of the kustomizations, and say in detail how to check it."""
+        groups = group_by(self._with_cause(Cause.LEFT_OUT), lambda item: item.command)
+        if not groups:
+            return Report()
+        urls = [dict.fromkeys(str(item.error) for item in group) for group in groups]
+        phrase = (
+            f"{counted(len(set().union(*urls)), 'remote part')} of "
+            f"{counted(len(groups), 'kustomization')}"
+        )
+        notes = [Note(f"did not check {phrase}", MissingInput.REMOTE_PARTS, is_essential=True)]
+        for group, own in zip(groups, urls, strict=True):
+            message = (
+                f"left out {join_words(list(own))}. If you trust the kustomization, run "
+                f"{group[0].command}, {check_output_hint(None)}"
+            )
+            notes.append(Note(message, is_detail=True))
+        skipped = SkippedCheck("remote-parts", MissingInput.REMOTE_PARTS, phrase=phrase)
+        return Report(skipped=[skipped], notes=notes)
 
     def _gaps_in_scope(self) -> Iterator[tuple[MissingInput, str]]:
         """Yield the words for what the repository does not have, after what would supply it."""

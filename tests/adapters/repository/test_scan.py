@@ -191,10 +191,9 @@ PLUGIN = {"apiVersion": "builtin", "kind": "PatchTransformer", "metadata": {"nam
 @pytest.mark.parametrize(
     "fields",
     [
-        {"resources": [URL]},
-        {"Resources": [URL]},
-        {"re\N{LATIN SMALL LETTER LONG S}ources": [URL]},
-        {"bases": ["github.com/org/repo/base?ref=v1"]},
+        {"components": [URL]},
+        {"Components": [URL]},
+        {"component\N{LATIN SMALL LETTER LONG S}": [URL]},
         {"components": ["git@example.com:org/repo.git"]},
         {"resources": ["file:///srv/repo"]},
         {"resources": ["remote"]},
@@ -206,7 +205,6 @@ PLUGIN = {"apiVersion": "builtin", "kind": "PatchTransformer", "metadata": {"nam
         {"patchesStrategicMerge": [URL]},
         {"patchesJson6902": [{"PATH": URL}]},
         {"replacements": [{"path": URL}]},
-        {"configMapGenerator": [{"files": [f"key={URL}"]}]},
         {"secretGenerator": [{"envs": ["../.git/config"]}]},
         {"secretGenerator": [{"envs": ["{a/../link.yaml"]}]},
         {"patchesStrategicMerge": ["a: b/../link.yaml"]},
@@ -239,7 +237,7 @@ def test_kustomization_that_leaves_the_repository_is_not_rendered(fields: object
     write_files(
         {
             "app/kustomization.yaml": json.dumps(fields),
-            "app/remote/kustomization.yaml": f"resources: [{URL}]",
+            "app/remote/kustomization.yaml": f"components: [{URL}]",
             "app/plugins/kustomization.yaml": "resources: [a.yaml]",
             "app/plugins/a.yaml": json.dumps({**PLUGIN, "path": URL}),
             "app/computed/kustomization.yaml": "patches: [{patch: '[]'}]",
@@ -552,13 +550,13 @@ def test_tiny_request_is_an_error_unless_the_pod_runs(
 
 
 REMOTE = {
-    "app/kustomization.yaml": f"resources: [{URL}, db.yaml]",
+    "app/kustomization.yaml": f"resources: [db.yaml]\ncomponents: [{URL}]",
     "app/db.yaml": deployment(name="db"),
     "web.yaml": deployment(),
 }
 
 
-def test_target_with_a_remote_base_is_a_warning_unless_it_is_named() -> None:
+def test_target_with_a_remote_component_is_a_warning_unless_it_is_named() -> None:
     write_files(REMOTE)
 
     result = plan()
@@ -650,7 +648,7 @@ def test_baseline_accepts_only_the_targets_that_it_lists() -> None:
     write_files({".baseline": plan().out})
     options = ("--baseline", ".baseline", "--fail-on", "not-rendered")
     before = plan(*options)
-    write_files({"new/kustomization.yaml": f"resources: [{URL}]"})
+    write_files({"new/kustomization.yaml": f"components: [{URL}]"})
 
     after = plan(*options)
 
@@ -658,7 +656,7 @@ def test_baseline_accepts_only_the_targets_that_it_lists() -> None:
 
 
 def test_text_has_one_entry_for_each_cause_and_the_details_only_with_verbose() -> None:
-    write_files({f"app{n}/kustomization.yaml": f"resources: [{URL}]" for n in range(30)})
+    write_files({f"app{n}/kustomization.yaml": f"components: [{URL}]" for n in range(30)})
     write_files({"web.yaml": deployment(), "a.yaml": deployment(name="'${NAME}'")})
 
     brief, verbose = (memqos("plan-cgroups", ".", *options).out for options in ([], ["-v"]))
@@ -684,12 +682,11 @@ def test_baseline_settles_a_run_in_which_nothing_renders() -> None:
         ("resources: [../remote]", 0),
         (f"helmCharts: [{{name: a, repo: '{URL}'}}]", 0),
         (f"helmCharts: [{{name: a, repo: '{URL}', valuesInline: {{a: b}}}}]", 0),
-        ("resources: [../remote]\npatches: [{patch: '[]'}]", 3),
-        ("resources: [../remote, db.yaml]", 3),
+        ("resources: [../remote, db.yaml]", 0),
         ("resources: [../remote, missing.yaml]", 3),
     ],
 )
-def test_kustomization_is_out_of_scope_only_if_nothing_is_local(text: str, code: int) -> None:
+def test_remote_part_is_scope_unless_all_pods_are_needed(text: str, code: int) -> None:
     write_files({**REMOTE, "app/kustomization.yaml": text})
     write_files({"remote/kustomization.yaml": f"resources: [{URL}]"})
 
@@ -702,7 +699,7 @@ def test_kustomization_is_out_of_scope_only_if_nothing_is_local(text: str, code:
         {"a[1].yaml": deployment(name="a") + "kind: Deployment"},
         {"a.yaml": "kind: Pod\nspec: ["},
         {"app/kustomization.yaml": "resources: [../..]"},
-        {"kustomization.yaml": f"resources: [{URL}]"},
+        {"kustomization.yaml": f"components: [{URL}]"},
     ],
 )
 def test_failure_that_no_baseline_accepts_names_its_exclude(files: dict[str, str]) -> None:
