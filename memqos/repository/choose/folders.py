@@ -8,8 +8,9 @@ still deploy that file. If one does, the deployer in its output counts instead.
 from __future__ import annotations
 
 import posixpath
+import re
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import compress
 
@@ -36,6 +37,11 @@ from memqos.repository.targets import Deployment, deployed_target
 
 
 _MAX_FOLDERS = 10_000
+# This setting of argocd-cm, outside a comment. In a JSON patch, the value is on the next line.
+#   kustomize.buildOptions: --enable-helm --load-restrictor LoadRestrictionsNone
+_NO_RESTRICTOR = re.compile(
+    r"(?m)^[^#\n]*kustomize\.buildOptions[^#]{1,200}--load-restrictor[=\s]+LoadRestrictionsNone"
+)
 
 
 def next_folders(state: Rendering, history: History, facts: Facts) -> Round | None:
@@ -67,12 +73,19 @@ def next_folders(state: Rendering, history: History, facts: Facts) -> Round | No
     return _with_targets(chosen, list(compress(deployments, verdicts)), state, facts)
 
 
-def has_flux(found: Rendering, facts: Facts) -> bool:
-    """Return whether a repository has a Flux Kustomization, before anything is built."""
-    if any(item.qualified_kind == FLUX_KUSTOMIZATION for item in found.declarations):
-        return True
-    overlays = list(found.inventory.kustomizations.values())
-    return bool(_mentioning(overlays, [FLUX_KUSTOMIZATION.partition(".")[2]], facts))
+def loads_any_file(found: Rendering, facts: Facts) -> bool:
+    """Return whether the load restrictor is off for a repository, before anything is built.
+
+    Flux always builds without it. Argo CD does if its settings say so.
+    """
+    for item in found.declarations:
+        if item.qualified_kind == FLUX_KUSTOMIZATION:
+            return True
+        if item.name == "argocd-cm" and _NO_RESTRICTOR.search(str(item.body.get("data"))):
+            return True
+    flux_group = FLUX_KUSTOMIZATION.partition(".")[2]
+    texts = _texts(found.inventory.kustomizations.values(), facts).values()
+    return any(flux_group in text or _NO_RESTRICTOR.search(text) for text in texts)
 
 
 def _deploys_folders(item: Declaration) -> bool:
@@ -84,11 +97,16 @@ def _mentioning(
     overlays: Sequence[Kustomization], words: Collection[str], facts: Facts
 ) -> list[Kustomization]:
     """Return the kustomizations that have one of the words in one of their files."""
-    files = {File(real, item.root) for item in overlays for real in item.inputs.files.values()}
-    facts.require(files)
-    texts = {file.path: text_of(file, facts) for file in files}
+    texts = _texts(overlays, facts)
     matches = {path for path, text in texts.items() if any(word in text for word in words)}
     return [item for item in overlays if not matches.isdisjoint(item.inputs.files.values())]
+
+
+def _texts(overlays: Iterable[Kustomization], facts: Facts) -> dict[str, str]:
+    """Return the text of each file of some kustomizations, by its real path."""
+    files = {File(real, item.root) for item in overlays for real in item.inputs.files.values()}
+    facts.require(files)
+    return {file.path: text_of(file, facts) for file in files}
 
 
 def _locate(

@@ -19,7 +19,7 @@ class History:
 
     Attributes:
         generators: The bare charts that may generate releases, in the order in which to try them.
-        has_flux: Whether the repository has a Flux Kustomization.
+        loads_any_file: Whether its deployer builds without Kustomize's load restrictor.
         asked_for_folders: The deployers whose folders have been followed.
         asked_for_releases: Those whose releases have been followed.
         git_sources: Which repositories the folders are from.
@@ -27,7 +27,7 @@ class History:
     """
 
     generators: Sequence[Chart] = ()
-    has_flux: bool = False
+    loads_any_file: bool = False
     asked_for_folders: frozenset[Declaration] = frozenset()
     asked_for_releases: frozenset[Declaration] = frozenset()
     git_sources: GitSources = Factory(GitSources)

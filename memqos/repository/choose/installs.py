@@ -81,7 +81,7 @@ def ready_to_build(chosen: Round, inventory: Inventory, facts: Facts) -> Round:
     for target, requests in zip(chosen.targets, lists, strict=True):
         steps += (Followed(item.declaration, requests=[item]) for item in requests)
         charts = [_target(item, target.patches, inventory) for item in requests]
-        targets.append(evolve(target, charts=charts, loads_any_file=chosen.history.has_flux))
+        targets.append(evolve(target, charts=charts, loads_any_file=chosen.history.loads_any_file))
     return Round(chosen.history, steps, targets)
 
 

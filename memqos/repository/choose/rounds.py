@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from memqos.repository.choose import bare
-from memqos.repository.choose.folders import has_flux, next_folders
+from memqos.repository.choose.folders import loads_any_file, next_folders
 from memqos.repository.choose.history import History, Round
 from memqos.repository.choose.installs import next_releases
 from memqos.repository.files.facts import Facts
@@ -13,7 +13,7 @@ from memqos.repository.state import Rendering
 def first_history(found: Rendering, facts: Facts) -> History:
     """Return what the choosers know after the search."""
     generators = bare.in_order_of_generation(found.inventory, facts)
-    return History(generators=generators, has_flux=has_flux(found, facts))
+    return History(generators=generators, loads_any_file=loads_any_file(found, facts))
 
 
 def next_round(state: Rendering, history: History, facts: Facts) -> Round | None:

@@ -323,14 +323,29 @@ def test_edits_read_nothing_outside_the_repository(edits):
     assert (result.code, limits(result)) == (3, {"web": 200})
 
 
-@pytest.mark.parametrize(("has_flux", "code"), [(True, 0), (False, 3)])
-def test_file_of_another_folder_needs_flux_in_the_repository(has_flux, code):
+NO_RESTRICTOR = "kustomize.buildOptions: --enable-helm --load-restrictor LoadRestrictionsNone"
+ARGO_SETTINGS = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: argocd-cm}\ndata:\n  a: b\n"
+PATCHED_ARGO = {
+    "argo/kustomization.yaml": "resources: [https://a.invalid/a.yaml]\npatches: [{path: cm.yaml}]"
+}
+
+
+@pytest.mark.parametrize(
+    ("files", "code"),
+    [
+        ({}, 3),
+        ({"sync.yaml": to_yaml(flux_folder("elsewhere"))}, 0),
+        ({"argo/cm.yaml": f"{ARGO_SETTINGS}  {NO_RESTRICTOR}"}, 0),
+        ({"argo/cm.yaml": f"{ARGO_SETTINGS}  {NO_RESTRICTOR}", **PATCHED_ARGO}, 0),
+        ({"argo/cm.yaml": f"{ARGO_SETTINGS}  # {NO_RESTRICTOR}", **PATCHED_ARGO}, 3),
+        ({"argo/cm.yaml": f"{ARGO_SETTINGS}  kustomize.buildOptions: --enable-helm"}, 3),
+    ],
+)
+def test_file_of_another_folder_needs_a_deployer_without_the_load_restrictor(files, code):
     generator = {"name": "a", "files": ["key=../shared/a.txt"]}
     content = {"resources": ["../shared/web.yaml"], "configMapGenerator": [generator]}
     write_files({"apps/kustomization.yaml": to_yaml(content), "shared/a.txt": "a"})
-    write_files({"shared/web.yaml": deployment()})
-    if has_flux:
-        write_files({"sync.yaml": to_yaml(flux_folder("elsewhere"))})
+    write_files({"shared/web.yaml": deployment(), **files})
 
     assert plan().code == code
 

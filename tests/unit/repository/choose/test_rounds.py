@@ -236,7 +236,7 @@ def test_helm_charts_are_built_with_their_kustomization(repository):
     overlay = repository.add_overlay("app")
     document = wrap_mapping({"helmCharts": [{"name": "shop"}, {"name": "missing"}]}, "-")
     overlay.inputs.originals[f"{ROOT}/{overlay.file}"] = Original(overlay.file, document, {})
-    chosen = repository.decide(next_round, repository.found(), History(has_flux=True))
+    chosen = repository.decide(next_round, repository.found(), History(loads_any_file=True))
 
     ready = repository.decide(ready_to_build, chosen, repository.inventory)
 
