@@ -8,7 +8,7 @@ from tests.support.repositories import deployment, plan, unchecked, write_files
 
 pytestmark = pytest.mark.usefixtures("work_tree")
 
-REMOTE = "resources: [https://example.invalid/crd.yaml]\n"
+REMOTE = "patchesStrategicMerge: [https://example.invalid/crd.yaml]\n"
 CHARTS = "helmCharts: [{name: db}]\n"
 GENERATOR = "{apiVersion: builtin, kind: HelmChartInflationGenerator, metadata: {name: db}}"
 

@@ -355,7 +355,7 @@ def test_hostile_kustomization_runs_and_fetches_nothing(url: str, work_tree: Pat
     result = plan("--allow-empty")
 
     assert (result.code, len(unchecked(result)), limits(result)) == (3, 1, {})
-    assert unrendered(result).keys() == hostile.keys() - {"helm", "outside"}
+    assert unrendered(result).keys() == hostile.keys() - {"resource", "helm", "outside"}
     assert unrendered(result)["computed"] == "computed-plugin"
     assert contents() == before
 

@@ -135,7 +135,8 @@ def test_wide_output_has_the_long_table():
 
 def test_releases_of_a_kustomization_that_does_not_render_are_counted():
     content = {
-        "resources": ["all.yaml", "https://example.com/a.yaml"],
+        "resources": ["all.yaml"],
+        "components": ["https://example.com/a"],
         "patches": [{"path": "patch.yaml"}],
     }
     write_files(

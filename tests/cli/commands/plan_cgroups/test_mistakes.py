@@ -214,7 +214,7 @@ def test_rendered_mistake_is_reported_once_in_the_values(resources: str, expecte
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
 def test_near_miss_in_a_target_that_does_not_render_is_an_error() -> None:
-    kustomization = "resources: [web.yaml, 'https://example.com/base']"
+    kustomization = "resources: [web.yaml]\ncomponents: ['https://example.com/base']"
     write_files({"app/kustomization.yaml": kustomization, "app/web.yaml": DEPLOYMENT % NEAR_MISS})
 
     assert sorted(found(plan())) == ["error unknown-resources-field", "warning not-rendered"]
