@@ -48,6 +48,8 @@ type Plugin = Callable[[str], CommandResult]
 def plugin(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Plugin:
     """Return a function that runs the plugin without a kubectl on PATH."""
     monkeypatch.setenv("PATH", "/nonexistent")
+    # Lazy imports would stay on for all later tests.
+    monkeypatch.setattr(kubectl, "defer_imports", lambda _arguments: None)
 
     def run(arguments: str) -> CommandResult:
         monkeypatch.setattr("sys.argv", ["kubectl-memqos", *arguments.split()])
