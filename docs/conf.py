@@ -19,9 +19,6 @@ from memqos_cli.main import COMMANDS, cli
 HERE = Path(__file__).parent
 GENERATED = HERE / "generated"
 ROOT_PAGES = ("CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")
-REFERENCE_BY_GUIDE = {
-    "ci": "ci-reference",
-}
 
 project = "memqos"
 version = release = __version__
@@ -83,7 +80,7 @@ def write_root_pages(directory: Path) -> None:
     """Copy the pages in the repository's root, and adjust their links."""
     for name in ROOT_PAGES:
         text = (HERE.parent / name).read_text(encoding="utf-8")
-        text = text.replace("](docs/", "](../")
+        text = text.replace("](docs/", "](../").replace("](README.md", "](../index.md")
         text = re.sub(r"\]\((?=(?:examples|memqos|tests)/)", "](../../", text)
         (directory / name).write_text(text, encoding="utf-8")
 
@@ -142,11 +139,21 @@ def keep_summary_intact(_app: Any, kind: str, *arguments: Any) -> None:
         lines[0] = f": {lines[0]}"
 
 
+def start_with_readme(_app: Any, name: str, source: list[str]) -> None:
+    """Make the README the first page of the site, with links that start in docs/."""
+    if name == "index":
+        text = (HERE.parent / "README.md").read_text(encoding="utf-8")
+        text = text.replace("[Examples](examples/README.md)", "`examples/README.md`")
+        text = re.sub(r"\]\((?!docs/|https:|#)", "](../", text).replace("](docs/", "](")
+        source[0] = f"{text}\n{source[0]}"
+
+
 def link_root_pages(_app: Any, name: str, source: list[str]) -> None:
     """Point the links to pages in the repository's root at their copies."""
     if not name.startswith("generated/"):
         for page in ROOT_PAGES:
             source[0] = source[0].replace(f"](../{page}", f"](generated/{page}")
+        source[0] = source[0].replace("](../README.md", "](index.md")
 
 
 def link_details(_app: Any, name: str, source: list[str]) -> None:
@@ -178,21 +185,15 @@ def list_details(_app: Any, name: str, source: list[str]) -> None:
         source[0] += f"\n## Details\n\n{toctree}\n"
 
 
-def nest_reference(_app: Any, name: str, source: list[str]) -> None:
-    """List a reference page under its guide. GitHub would show a toctree in the guide as code."""
-    if name in REFERENCE_BY_GUIDE:
-        source[0] += f"\n```{{toctree}}\n:hidden:\n\n{REFERENCE_BY_GUIDE[name]}\n```\n"
-
-
 def setup(app: Any) -> None:
     """Register the Sphinx event handlers."""
     app.connect("autodoc-process-docstring", keep_summary_intact, priority=0)
     app.connect("autodoc-process-docstring", hide_attributes, priority=900)
     app.connect("autodoc-process-signature", hide_constructor)
+    app.connect("source-read", start_with_readme)
     app.connect("source-read", link_root_pages)
     app.connect("source-read", link_details)
     app.connect("source-read", list_details)
-    app.connect("source-read", nest_reference)
 
 
 shutil.rmtree(GENERATED, ignore_errors=True)

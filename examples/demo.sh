@@ -50,4 +50,4 @@ echo "# Talos Linux kills a pod when system services stall for lack of memory. m
 echo "# replays a recording of such a stall to show which pod Talos would kill."
 show 0 3 memqos replay-oom examples/recordings/storm.jsonl.gz -f examples/recordings/pods.yaml
 
-echo "# To learn how to check your own nodes, read docs/quick-start.md."
+echo "# To learn how to check your own nodes, read docs/doctor.md."

@@ -8,7 +8,6 @@ import re
 from collections import Counter
 from collections.abc import Iterator
 from functools import cache
-from itertools import pairwise
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
@@ -33,6 +32,17 @@ ADDRESS = re.compile(r"(?<![\w/-])docs/[\w/-]+\.md(?:#[\w-]+)?")
 HTML_TARGET = re.compile(r'\b(?:href|src)="([^"]*)"')
 #: Matches "[the guide][ci]", which Markdown leaves as text if the page does not define "ci".
 UNDEFINED_REFERENCE = re.compile(r"\[[^]]+\]\[[^]]*\]")
+#: Every address that a release has printed, with a word that its reader is looking for there.
+#: Installed units and alerts keep printing an address after an upgrade, so never remove one.
+PRINTED_ADDRESSES = {
+    "docs/any-node.md": "talosctl",
+    "docs/any-node.md#collect-files-with-a-shell-script": "collect.sh",
+    "docs/ci.md#check-what-flux-deploys": "helm template",
+    "docs/ci.md#produce-the-kubelet-configuration-from-its-source": "NodeConfig",
+    "docs/deployment.md": "Mount kubelet's settings",
+    "docs/deployment.md#mount-kubelets-settings": "--config-dir",
+    "docs/reserved-cgroup.md#choose-a-fix": "top-level slice",
+}
 
 
 def markdown_files() -> list[Path]:
@@ -70,6 +80,25 @@ def test_addresses_in_screens_and_scripts_have_a_target(directory: Path) -> None
 
     assert printed
     assert broken == {}
+
+
+@pytest.mark.parametrize(("address", "subject"), PRINTED_ADDRESSES.items())
+def test_printed_address_leads_to_its_subject(address: str, subject: str) -> None:
+    path, _, anchor = address.partition("#")
+    page = ROOT / path
+
+    text = sections(page)[anchor] if anchor else page.read_text(encoding="utf-8")
+
+    assert subject in text
+
+
+def test_every_address_of_a_screen_an_alert_or_a_unit_has_a_subject() -> None:
+    directories = (SCREENS, ROOT / "examples/kubernetes", ROOT / "examples/systemd")
+    files = [file for directory in directories for file in directory.rglob("*") if file.is_file()]
+
+    printed = {address for file in files for address in addresses(file)}
+
+    assert printed - PRINTED_ADDRESSES.keys() == set()
 
 
 @pytest.mark.parametrize(
@@ -130,22 +159,34 @@ def has_target(link: str, page: Path) -> bool:
         return not url.fragment or url.fragment in GROUP_ANCHORS[target]
     if not url.fragment:
         return target.exists()
-    return target.is_file() and unquote(url.fragment) in anchors(target)
+    return target.is_file() and unquote(url.fragment) in sections(target)
 
 
-def anchors(page: Path) -> set[str]:
-    """Return the anchors that GitHub and the site give to the headings of a page."""
-    found = set()
+def sections(page: Path) -> dict[str, str]:
+    """Return the text below each heading, by the anchor that GitHub and the site give it."""
+    tokens = parse(page)
+    found = {}
     uses: Counter[str] = Counter()
-    for token, heading in pairwise(parse(page)):
+    for index, token in enumerate(tokens):
         if token.type != "heading_open":
             continue
-        parts = heading.children or []
+        parts = tokens[index + 1].children or []
         title = "".join(part.content for part in parts if part.type in ("text", "code_inline"))
         anchor = re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-")
-        found.add(f"{anchor}-{uses[anchor]}" if uses[anchor] else anchor)
+        unique = f"{anchor}-{uses[anchor]}" if uses[anchor] else anchor
+        found[unique] = section_text(tokens[index + 1 :], token.tag)
         uses[anchor] += 1
     return found
+
+
+def section_text(tokens: list[Token], level: str) -> str:
+    """Return the text up to the next heading of at least this level, such as "h2"."""
+    texts = []
+    for token in tokens:
+        if token.type == "heading_open" and token.tag <= level:
+            break
+        texts.append(token.content)
+    return "\n".join(texts)
 
 
 @cache
