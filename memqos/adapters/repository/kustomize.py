@@ -80,8 +80,8 @@ def render_kustomization(
             rejects it.
         MemqosError: Kustomize is missing, or `stop` was set.
     """
-    if error := kustomization.error:
-        raise error
+    if refusal := kustomization.error:
+        raise refusal
     if is_empty(kustomization.data):  # Kustomize would report an error.
         return b""
     with open_workspace(kustomization.root, stop) as workspace:
@@ -196,7 +196,7 @@ def _drop_unmatched_patch(
 
     name = os.path.basename(owner.file) if owner.document else _KUSTOMIZATION_FILE
     try:
-        data = parse(name)[0].data
+        data: dict[str, object] = parse(name)[0].data
         contents = {source: parse(source) for source in patches_without_target(data)}
     except MemqosError:
         return False
