@@ -186,6 +186,10 @@ def string_map(value: object, path: str) -> Mapping[str, str]:
     return {key: string(item, member(path, key)) for key, item in mapping(value, path).items()}
 
 
+class NoDigitsError(QuantityError):
+    """A quantity is only a unit, such as ``Mi``. The API server reads that as 0."""
+
+
 def quantity(value: object, path: str) -> Quantity:
     """Parse a string or a number as a Kubernetes quantity.
 
@@ -201,7 +205,7 @@ def quantity(value: object, path: str) -> Quantity:
         require_literal(text, path, hint=HELM_HINT)
         raise QuantityError(error.message, path=path) from None
     if parsed.nanos == 0 and not any(char.isdigit() for char in text):
-        raise QuantityError(f"{text!r} is a quantity without digits", path=path)
+        raise NoDigitsError(f"{text!r} is a quantity without digits", path=path)
     return parsed
 
 

@@ -276,3 +276,13 @@ def test_line_of_a_base_is_annotated_once() -> None:
 
     (annotation,) = re.findall(r"::warning file=base/web.yaml.*min-equals-max.*", result.out)
     assert set(re.findall(r"@(\w+)", annotation)) == {"a", "b"}
+
+
+def test_unit_without_a_number_fails_without_claiming_that_the_api_server_rejects_it() -> None:
+    write_files({"a.yaml": DEPLOYMENT % "{limits: {memory: Mi}}"})
+
+    screen = memqos("plan-cgroups", "a.yaml")
+
+    assert screen.code == 1
+    assert "error[invalid-workload]" in screen.out
+    assert "reject" not in screen.out
