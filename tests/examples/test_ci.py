@@ -383,7 +383,7 @@ def test_documented_annotation_ignores_the_finding(repository: Path) -> None:
 
 
 def test_documented_settings_supply_options_and_ignore_a_finding(repository: Path) -> None:
-    (repository / ".memqos.yaml").write_text(snippet("docs/settings.md", "ignore:"))
+    (repository / ".memqos.yaml").write_text(snippet("docs/ci-reference.md", "ignore:"))
 
     output = run_shell("memqos plan-cgroups deploy", repository)
 
