@@ -179,9 +179,28 @@ def validate_journal(directory: Path, megabytes: int) -> Command:
     return (*MEMQOS, "validate-checkpoint", write_mixed_journal(directory, megabytes))
 
 
+def split_lines(path: Path) -> Command:
+    return (sys.executable, "-c", "import sys\nfor line in open(sys.argv[1]): line.split()", path)
+
+
 def split_journal(directory: Path, megabytes: int) -> Command:
-    script = "import sys\nfor line in open(sys.argv[1]): line.split()"
-    return (sys.executable, "-c", script, write_mixed_journal(directory, megabytes))
+    return split_lines(write_mixed_journal(directory, megabytes))
+
+
+def write_json_journal(directory: Path, megabytes: int) -> Path:
+    path = directory / "journal.json"
+    text_size = megabytes * 10**6 * 38 // 100  # The rest is the other fields of each record.
+    with path.open("w") as file:
+        file.writelines(as_json(make_kernel_journal(text_size, 1)))
+    return path
+
+
+def explain_json_journal(directory: Path, megabytes: int) -> Command:
+    return (*MEMQOS, "explain-oom", write_json_journal(directory, megabytes))
+
+
+def split_json_journal(directory: Path, megabytes: int) -> Command:
+    return split_lines(write_json_journal(directory, megabytes))
 
 
 def replay_oom(directory: Path, samples: int) -> Command:
@@ -225,6 +244,10 @@ COMPARISONS = (
     (
         Case("`validate-checkpoint`, {} MB of a mixed journal", validate_journal, 200),
         SPLIT_JOURNAL,
+    ),
+    (
+        Case("`explain-oom`, {} MB of a journal in JSON", explain_json_journal, 100),
+        Case("Python splitting each line into words", split_json_journal, 100),
     ),
     versus_tenth(Case("`audit-cgroups`, {} pods", audit_cgroups, 250)),
     versus_tenth(Case("`explain-oom`, {} kills", explain_oom, 1000)),
