@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import sys
-from pathlib import Path
 
 
 #: The directories that are in sudo's PATH on every distribution.
@@ -13,7 +12,7 @@ _SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 SCRIPT = os.path.join(os.path.dirname(sys.executable or ""), "memqos")
 
 
-def is_unpacked_archive(directory: str | Path) -> bool:
+def is_unpacked_archive(directory: str | os.PathLike[str]) -> bool:
     """Return whether a directory holds the archive that has memqos and its own Python."""
     return os.path.exists(os.path.join(directory, "memqos.cdx.json"))
 

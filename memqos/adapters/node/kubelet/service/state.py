@@ -6,7 +6,6 @@ import errno
 import os
 import re
 from collections.abc import Iterable
-from pathlib import Path
 from typing import NamedTuple
 
 from memqos.adapters.fs.host import Host, list_or_empty
@@ -106,7 +105,10 @@ def _unit_lacks_program(host: Host) -> bool:
 
 def _is_launcher(path: str) -> bool:
     """Return whether a path is the archive's script, which fails under the node's own Python."""
-    return os.path.isabs(path) and is_unpacked_archive(Path(os.path.realpath(path)).parent.parent)
+    if not os.path.isabs(path):
+        return False
+    bin_directory = os.path.dirname(os.path.realpath(path))
+    return is_unpacked_archive(os.path.dirname(bin_directory))
 
 
 def _is_missing(host: Host, program: str) -> bool:
