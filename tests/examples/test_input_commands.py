@@ -195,6 +195,15 @@ def test_command_in_a_table_fails_only_for_a_faulty_input(
         assert run_row(platform, command, size) == expected
 
 
+@pytest.mark.parametrize(("size", "exit_code"), [(CORRECT, 0), (FAULTY, 1)])
+def test_command_for_talos_checks_the_patch(size: str, exit_code: int, tmp_path: Path) -> None:
+    write_files(tmp_path, sample_files(CORRECT) | {"patch.yaml": sample_files(size)["patch.yaml"]})
+
+    screen = run_shell(snippet("docs/distributions.md", "worker.yaml"), tmp_path, None, exit_code)
+
+    assert (FAULT in screen) == (exit_code == 1)
+
+
 @pytest.mark.tools
 @pytest.mark.parametrize(
     ("k0s", "exit_code"),
