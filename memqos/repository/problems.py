@@ -7,11 +7,13 @@ from typing import NamedTuple
 
 from memqos.errors import InputError, MemqosError, MissingDependencyError
 from memqos.formats.documents import Document
+from memqos.formats.fields import is_template, split_path, strings_in
+from memqos.formats.helm_values import value_at
 from memqos.manifests.template_syntax import is_template_error
 from memqos.manifests.tracing.templates import lacks_name
 from memqos.reporting.advice import Command
 from memqos.reporting.findings import Location
-from memqos.repository.files.errors import Cause, RenderError, ToolError, exclude_hint
+from memqos.repository.files.errors import Cause, RenderError, ToolError
 from memqos.repository.kustomizations.fields import KUSTOMIZATIONS
 from memqos.repository.releases.model import Declaration, ReleaseFieldError, WrittenError
 
@@ -39,7 +41,7 @@ class Identity(NamedTuple):
         release: The object that declares it, if it is a release, or the object that is at fault.
         is_requested: Whether the user named its directory, or listed it as a chart.
         replaces: The name that its chart or its file has while nothing deploys it.
-        included_by: The kustomization that includes `file`, which then cannot be excluded alone.
+        is_included: Whether `file` is a template that a kustomization includes.
     """
 
     name: str
@@ -48,12 +50,7 @@ class Identity(NamedTuple):
     release: Declaration | None = None
     is_requested: bool = False
     replaces: str | None = None
-    included_by: str | None = None
-
-    @property
-    def file_to_exclude(self) -> str:
-        """What the user can exclude to skip it."""
-        return self.included_by or self.file
+    is_included: bool = False
 
     @classmethod
     def of_release(cls, release: Declaration) -> Identity:
@@ -71,6 +68,13 @@ class Identity(NamedTuple):
         return self.release is not None and self.kind == "Helm chart"
 
 
+class InvalidValue(NamedTuple):
+    """A value in the output of Helm or Kustomize that keeps its object from being read."""
+
+    file: str  # the source of the object
+    words: tuple[str, ...]  # the strings in the value, which a patch may have supplied
+
+
 class Problem(NamedTuple):
     """Something that keeps memqos from checking a part of the input as it is deployed.
 
@@ -82,6 +86,8 @@ class Problem(NamedTuple):
         invalid_field: For an invalid object in the output of a tool, see `Note.invalid_field`.
         location: The line of a `WrittenError`, once it has been found.
         has_secrets: See `Route.has_secrets`.
+        invalid_value: The value at fault, if only one object of a target has the problem.
+        exclusions: The files that the user can exclude to end it.
     """
 
     cause: Cause
@@ -91,6 +97,8 @@ class Problem(NamedTuple):
     invalid_field: tuple[str, str] | None = None
     location: Location | None = None
     has_secrets: bool = False
+    invalid_value: InvalidValue | None = None
+    exclusions: tuple[str, ...] = ()
 
     @classmethod
     def of(cls, cause: Cause, detail: str, subject: Identity | None = None) -> Problem:
@@ -131,8 +139,8 @@ def target_kind(file: str) -> str:
 def file_problem(file: str, error: MemqosError) -> Problem:
     """Interpret an error in a file that the search found, or in one of its documents."""
     if isinstance(error, RenderError) or is_template_error(error):
-        return _template_problem(file, str(error))
-    return Problem.of(Cause.UNUSABLE, f"{error} (to skip the file, {exclude_hint(file)})")
+        return _template_problem(file, str(error))._replace(exclusions=(file,))
+    return Problem.of(Cause.UNUSABLE, str(error))._replace(exclusions=(file,))
 
 
 def render_problem(subject: Identity, error: MemqosError) -> Problem:
@@ -153,18 +161,29 @@ def object_problem(subject: Identity, document: Document, error: InputError) -> 
         return Problem(Cause.INVALID_OUTPUT, invalid, subject)
     source = document.template or subject.name
     message = f"{source}, rendered for {subject.name}: {path}: {error.message}"
+    value = InvalidValue(document.template or subject.file, _words_at(path, document))
     if is_template_error(error) and not subject.is_requested:
         is_included = subject.kind == "kustomization" and subject.file != source
-        return _template_problem(source, message, subject.file if is_included else None)
+        problem = _template_problem(source, message, is_included=is_included)
+        return problem._replace(invalid_value=value)
     if subject.kind == "Helm chart" and path == "$.metadata.name" and lacks_name(document):
         # Helm renders an unset value without an error, so treat it like a required value.
         unnamed = RenderError(f"{source} needs a value for metadata.name", Cause.HELM)
         return render_problem(subject, unnamed)
-    message += f" (to skip {subject.name}, {exclude_hint(subject.file)})"
     field = (error.path or "").removeprefix("$.")
-    return Problem(Cause.UNUSABLE, MemqosError(message), invalid_field=(source, field))
+    invalid_field = source, field
+    return Problem(
+        Cause.UNUSABLE, MemqosError(message), invalid_field=invalid_field, invalid_value=value
+    )
 
 
-def _template_problem(file: str, message: str, included_by: str | None = None) -> Problem:
-    subject = Identity(file, file, target_kind(file), included_by=included_by)
+def _words_at(path: str, document: Document) -> tuple[str, ...]:
+    """Return the variables and actions in a value, or else all of its strings."""
+    value = value_at(document.data, split_path(path))
+    words = [str(value)] if isinstance(value, (int, float)) else list(strings_in(value))
+    return tuple(filter(is_template, words)) or tuple(words)
+
+
+def _template_problem(file: str, message: str, *, is_included: bool = False) -> Problem:
+    subject = Identity(file, file, target_kind(file), is_included=is_included)
     return render_problem(subject, RenderError(message, Cause.TEMPLATE))

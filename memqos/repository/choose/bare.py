@@ -79,16 +79,43 @@ def _settled_overlays(state: Rendering) -> Iterator[tuple[Outcome, Kustomization
     """Yield the kustomizations whose bases need no rendering of their own."""
     for outcome in state.outcomes:
         source = outcome.target.source
-        is_settled = outcome.manifests or (
-            _hides_parts(outcome, state) and not outcome.leaves_bare
-        )
-        if isinstance(source, Kustomization) and is_settled:
+        if isinstance(source, Kustomization) and (outcome.manifests or outcome.is_trial):
             yield outcome, source
 
 
-def _hides_parts(outcome: Outcome, state: Rendering) -> bool:
-    """Return whether a target has failed, and its bases or subcharts must not take its place."""
-    return state.inventory.options.must_render and not outcome.manifests
+def as_trials(outcomes: Sequence[Outcome], state: Rendering) -> Sequence[Outcome]:
+    """With `must_render`, keep only the problems of the parts that stand in for a failed target.
+
+    That target may change their pods. Their problems would still appear once it is excluded.
+    """
+    inventory = state.inventory
+    if not inventory.options.must_render:
+        return outcomes
+    failed = (item.target.source for item in state.outcomes if item.has_failed)
+    parts = {file for source in failed for file in parts_of(source, inventory)}
+    kept = []
+    for outcome in outcomes:
+        target = outcome.target
+        is_bare = not (target.deployment or target.identity.release)
+        if outcome.manifests and is_bare and target.source.file in parts:
+            kept.append(Outcome(target, problems=outcome.problems, is_trial=True))
+        else:
+            kept.append(outcome)
+    return kept
+
+
+def parts_of(source: Chart | Kustomization, inventory: Inventory) -> set[str]:
+    """Return the kustomization files of a source's bases, or the Chart.yaml of its subcharts."""
+    if isinstance(source, Kustomization):
+        bases = filter(None, map(inventory.kustomizations.get, source.inputs.paths))
+        files = {base.file for base in bases}
+    else:
+        absolute = inventory.paths.absolute
+        parent = {absolute(source.directory)}
+        files = {
+            item.file for item in inventory.subcharts if is_below(absolute(item.file), parent)
+        }
+    return files - {source.file}
 
 
 def in_order_of_generation(inventory: Inventory, facts: Facts) -> list[Chart]:
@@ -119,13 +146,9 @@ def values_name_release_api(chart: Chart, facts: Facts) -> bool:
 
 def _untried_subcharts(state: Rendering) -> Iterator[tuple[Chart, bool]]:
     """Yield each subchart that needs a check, and whether the output of a parent includes it."""
-    absolute = state.inventory.paths.absolute
     used_files = {file for outcome in state.outcomes for file in outcome.used_files}
-    failed = (item.target for item in state.outcomes if _hides_parts(item, state))
-    failed_parents = {absolute(target.source.directory) for target in failed if target.chart}
     for chart in _untried_charts(state.inventory.subcharts, state):
-        if not is_below(absolute(chart.file), failed_parents):
-            yield chart, chart.file in used_files
+        yield chart, chart.file in used_files
 
 
 def included_parts(state: Rendering) -> Iterator[Skipped]:

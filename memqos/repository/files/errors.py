@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from enum import StrEnum
 
 from memqos.base.wording import join_words
@@ -114,36 +114,39 @@ def outgrown_lock_error(lock: str) -> RenderError:
     return error
 
 
-def exclude_hint(path: str) -> str:
-    """Return the words that tell the user to exclude exactly one file.
+def exclude_hint(*paths: str) -> str:
+    """Return the words that tell the user to exclude exactly some files.
 
-    >>> exclude_hint("pod[1].yaml")
-    'list ./pod[[]1].yaml under exclude in .memqos.yaml'
+    >>> exclude_hint("pod[1].yaml", "apps/db.yaml")
+    'list ./pod[[]1].yaml and apps/db.yaml under exclude in .memqos.yaml'
     """
-    pattern = re.sub(r"[*?\[]", r"[\g<0>]", path)
+    return _list_patterns(re.sub(r"[*?\[]", r"[\g<0>]", path) for path in paths)
+
+
+def _list_patterns(patterns: Iterable[str]) -> str:
     # A pattern without a slash would match that name in every directory.
-    return f"list {'' if '/' in path else './'}{pattern} under exclude in .memqos.yaml"
+    anchored = [pattern if "/" in pattern else f"./{pattern}" for pattern in patterns]
+    return f"list {join_words(anchored)} under exclude in .memqos.yaml"
 
 
 def respell_hints(text: str, respell: Callable[[str], str], settings_file: str) -> str:
     """Adapt the hints in a text to settings in another directory, which a new file would hide."""
 
     def respelled(match: re.Match[str]) -> str:
-        path = respell(match[1])
-        return f"list {'' if '/' in path else './'}{path} under exclude in .memqos.yaml"
+        return _list_patterns(map(respell, re.split(r",? and |, ", match[1])))
 
     text = re.sub(r"\blist ((?:(?! list ).)+?) under exclude in \.memqos\.yaml", respelled, text)
     return text.replace(" .memqos.yaml", f" {settings_file}")
 
 
-def check_output_hint(source: str | None) -> str:
+def check_output_hint(*sources: str) -> str:
     """Return the words that tell the user to check output that memqos cannot render.
 
-    `source` is the file to exclude then, if it would leave the result open. This is the only
+    `sources` are the files to exclude then, if they would leave the result open. This is the only
     advice that may mention saving such output, which can have Secrets.
     """
     second_step = "keep that as a second step of your check"
-    steps = f"{second_step}, and {exclude_hint(source)}" if source else f"and {second_step}"
+    steps = f"{second_step}, and {exclude_hint(*sources)}" if sources else f"and {second_step}"
     return (
         f"pipe the output to the same memqos command with - as its path, {steps}. If you commit "
         "the output as a .yaml file instead, remove its Secrets first, and renew it after each "

@@ -66,6 +66,7 @@ class Outcome:
         build_failure: Why it failed, if those files lack at most its namespace and variables.
         sizes: The sizes in its output that variables have supplied.
         replaced_sizes: The sizes in the output of its chart that patches have removed.
+        is_trial: Whether it has rendered, but only to show its problems. See `as_trials`.
     """
 
     target: Target
@@ -77,6 +78,12 @@ class Outcome:
     build_failure: Problem | None = None
     sizes: Sequence[SubstitutedSize] = ()
     replaced_sizes: Sizes = frozenset()
+    is_trial: bool = False
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether its tool has rejected it, or would have, and not only because of a deployer."""
+        return not (self.manifests or self.leaves_bare or self.is_trial)
 
     @property
     def deployed_paths(self) -> set[str]:
@@ -216,7 +223,7 @@ def _replaced_sizes(
 
 
 def _owner_of(file: str, target: Target, inventory: Inventory) -> Identity:
-    """Return what the user can exclude to skip a file of a target.
+    """Return what a file of a target was rendered for.
 
     In a folder without a kustomization, that is the file, or the kustomization that includes it.
     """

@@ -67,6 +67,11 @@ class Case(NamedTuple):
     has_downloads: bool
 
     @property
+    def exclusions(self) -> tuple[str, ...]:
+        """The files that the user can exclude to skip the subject."""
+        return self.problem.exclusions or (self.subject.file,)
+
+    @property
     def the_error(self) -> str:
         """What advice calls the error of the tool."""
         is_shown_now_or_never = self.verbose or self.problem.can_quote_secret
@@ -83,13 +88,13 @@ class Case(NamedTuple):
 
 
 def _build_yourself(case: Case) -> Advice:
-    hint = check_output_hint(case.subject.file_to_exclude)
+    hint = check_output_hint(*case.exclusions)
     return case.fix_with_command(f"If you trust the kustomization, run the command below, {hint}.")
 
 
 def _render_template(case: Case) -> Advice:
-    hint = check_output_hint(case.subject.file_to_exclude)
-    if case.subject.included_by:  # Its other resources leave the check with it.
+    hint = check_output_hint(*case.exclusions)
+    if case.subject.is_included:  # The kustomization can change its objects.
         return fix(f"Render the template, build the whole kustomization with the result, {hint}.")
     return fix(f"Render the template, {hint}.")
 
@@ -359,12 +364,12 @@ def as_note(case: Case) -> Note:
     if isinstance(problem.error, MissingDependencyError):
         reason = str(problem.error)
     elif explanation and explanation.advise is _build_yourself:
-        hint = check_output_hint(subject.file_to_exclude)
+        hint = check_output_hint(*case.exclusions)
         reason = (
             f"{_diagnosis(case)}. If you trust the kustomization, run {problem.command}, {hint}"
         )
     else:
-        hint = exclude_hint(subject.file_to_exclude)
+        hint = exclude_hint(*case.exclusions)
         reason = f"{_details(case).removesuffix('.')}. To skip it, {hint}"
     return Note(redact_urls(f"{subject.kind} {subject.name} was not rendered: {reason}"))
 

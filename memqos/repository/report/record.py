@@ -15,7 +15,7 @@ from memqos.reporting.findings import Finding, Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 from memqos.reporting.report import Report
 from memqos.repository.files.environments import seems_to_be_environment
-from memqos.repository.files.errors import Cause, check_output_hint, respell_hints
+from memqos.repository.files.errors import Cause, check_output_hint, exclude_hint, respell_hints
 from memqos.repository.files.omissions import list_paths
 from memqos.repository.files.paths import Paths
 from memqos.repository.problems import Identity, Problem
@@ -77,13 +77,15 @@ class ScanRecord:
         acceptable, unchecked = [], []
         for problem in self.failures:
             if problem.subject is None:
-                message = redact_urls(str(problem.error))
-                unchecked.append(Note(message, invalid_field=problem.invalid_field))
+                message = str(problem.error)
+                if problem.exclusions:
+                    message += f" (to skip the file, {exclude_hint(*problem.exclusions)})"
+                unchecked.append(Note(redact_urls(message), invalid_field=problem.invalid_field))
             elif self.options.must_render or not problem.is_acceptable:
                 unchecked.append(as_note(self._case(problem, problem.subject)))
             else:
                 acceptable.append(problem)
-        findings = sorted(self._findings(acceptable), key=lambda finding: finding.subject)
+        findings = self._findings(sorted(acceptable, key=_overlays_first))
         report = Report(findings=findings, notes=self._notes(), unchecked=unchecked)
         if self.options.must_render:
             report += Report(notes=self.gap_notes)
@@ -232,7 +234,7 @@ class ScanRecord:
         for group, own in zip(groups, urls, strict=True):
             message = (
                 f"left out {join_words(list(own))}. If you trust the kustomization, run "
-                f"{group[0].command}, {check_output_hint(None)}"
+                f"{group[0].command}, {check_output_hint()}"
             )
             notes.append(Note(message, is_detail=True))
         skipped = SkippedCheck("remote-parts", MissingInput.REMOTE_PARTS, phrase=phrase)
@@ -253,6 +255,12 @@ class ScanRecord:
 
     def _with_cause(self, cause: Cause) -> list[Problem]:
         return [problem for problem in self.problems if problem.cause is cause]
+
+
+def _overlays_first(problem: Problem) -> tuple[int, str]:
+    """Sort by subject. A screen shows only the first fix, so put one that covers others first."""
+    others = problem.exclusions[1:]
+    return -len(others), problem.subject.name if problem.subject else ""
 
 
 def _releases(problems: Iterable[Problem]) -> list[Declaration]:

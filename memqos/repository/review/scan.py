@@ -30,6 +30,7 @@ from memqos.repository.report.record import ScanRecord
 from memqos.repository.review.chart_conventions import as_read_by_charts
 from memqos.repository.review.clusters import distinct_problems, equal_targets
 from memqos.repository.review.destinations import Destinations, with_distant_sources
+from memqos.repository.review.exclusions import problems_with_exclusions
 from memqos.repository.review.post_renderers import without_post_rendered_sizes
 from memqos.repository.review.shared_policies import with_shared_policies
 from memqos.repository.review.sources import (
@@ -228,7 +229,7 @@ def _without_templates_of_charts(
     """
     inventory = state.inventory
     problems, loaded = [], []
-    for problem in (*inventory.problems, *state.problems):
+    for problem in problems_with_exclusions(state, facts):
         file = problem.subject.name if problem.subject else ""
         is_template = file in inventory.files and not inventory.options.must_render
         if is_template and is_loaded(file, state.charts.values(), inventory, facts):

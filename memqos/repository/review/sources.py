@@ -109,7 +109,12 @@ def possible_leftovers(state: Rendering) -> Iterator[File]:
         for file, root in inventory.files.items()
         if inventory.role_of(file) is FileRole.INPUT
     }
-    for file, root in (unparsed | kustomize_inputs | inventory.chart_parts).items():
+    chart_parts = {
+        file: root
+        for file, root in inventory.chart_parts.items()
+        if not inventory.is_left_out(file)
+    }
+    for file, root in (unparsed | kustomize_inputs | chart_parts).items():
         if not _is_accounted_for(file, state):
             yield File(file, root)
 

@@ -101,20 +101,124 @@ def test_exclusion_of_a_packaged_chart_leaves_its_source_in_the_check():
     assert plan().code == 1
 
 
-def test_exclusion_of_an_overlay_leaves_its_base_in_the_check():
-    write_files(
-        {
-            "base/kustomization.yaml": "resources: [web.yaml]",
-            "base/web.yaml": deployment("512m"),
-            "prod/kustomization.yaml": "resources: [../base, db.yaml]",
-            "prod/db.yaml": deployment("'{{ size }}'", "db"),
-        }
-    )
+def overlays(db, more=""):
+    """Return a base with one more file and some more fields, below two levels of overlays."""
+    return {
+        "base/kustomization.yaml": f"resources: [web.yaml, db.yaml]\n{more}",
+        "base/web.yaml": deployment(),
+        "base/db.yaml": db,
+        "prod/kustomization.yaml": "resources: [../base]",
+        "prod-eu/kustomization.yaml": "resources: [../prod]",
+    }
 
-    assert hint(r"build the whole (\w+)") == "kustomization"
-    write_files({".memqos.yaml": "exclude: " + hint(r"list (\S+) under exclude")})
 
-    assert_only_these_fail("base/web.yaml")
+def subchart(template):
+    files = {"Chart.yaml": CHART.replace("shop", "db"), "templates/db.yaml": template}
+    parent = {"Chart.yaml": CHART, "templates/web.yaml": deployment()}
+    return chart_at("shop", parent) | chart_at("shop/charts/db", files)
+
+
+def patching(**patch):
+    return json.dumps({"resources": ["../base"], "patches": [patch]})
+
+
+def exclude_as_told(command):
+    """Follow the hints of one screen without -v, and return the patterns."""
+    result = memqos(command, ".")
+    lists = re.findall(r"list ((?:(?! list ).)+?) under exclude", " ".join(result.out.split()))
+    patterns = sorted({item for each in lists for item in re.split(",? and |, ", each)})
+    assert result.code == 3
+    write_files({".memqos.yaml": json.dumps({"exclude": patterns})})
+    return patterns
+
+
+DB = deployment(name="db")
+VARIABLE = deployment("'${SIZE}'", "db")
+STAGING = {"staging/kustomization.yaml": "resources: [../base]"}
+CHAIN = ["base/kustomization.yaml", "prod-eu/kustomization.yaml", "prod/kustomization.yaml"]
+REMOTE_COMPONENT = "components: [https://git.example/a//b]"
+SUBCHART_TEMPLATE = "shop/charts/db/templates/db.yaml"
+
+
+@pytest.mark.parametrize("command", ["plan-cgroups", "list-killable"])
+@pytest.mark.parametrize(
+    ("files", "patterns", "elsewhere"),
+    [
+        (overlays(VARIABLE), ["base/db.yaml"], "base/web.yaml"),
+        (overlays(VARIABLE) | STAGING, ["base/db.yaml"], "base/web.yaml"),
+        (overlays(NO_CONTAINERS) | STAGING, ["base/db.yaml"], "base/web.yaml"),
+        (
+            overlays(DB)
+            | {"prod/kustomization.yaml": patching(path="db.yaml"), "prod/db.yaml": VARIABLE},
+            ["prod/db.yaml"],
+            "base/db.yaml",
+        ),
+        (
+            overlays(DB)
+            | {f"{name}/kustomization.yaml": patching(patch=VARIABLE) for name in ("a", "b")},
+            ["a/kustomization.yaml", "b/kustomization.yaml"],
+            "base/db.yaml",
+        ),
+        (overlays(DB, REMOTE_COMPONENT), CHAIN, "other.yaml"),
+        (overlays("kind: Pod\nspec: ["), CHAIN, "other.yaml"),
+        (subchart(VARIABLE), [SUBCHART_TEMPLATE], "shop/templates/web.yaml"),
+        (subchart(NO_CONTAINERS), [SUBCHART_TEMPLATE], "shop/templates/web.yaml"),
+        (subchart("{{ if }}"), ["shop/Chart.yaml", "shop/charts/db/Chart.yaml"], "other.yaml"),
+    ],
+)
+def test_exclusion_ends_the_problem_at_the_first_try(command, files, patterns, elsewhere):
+    write_files({**files, "other.yaml": deployment(name="other")})
+
+    assert exclude_as_told(command) == patterns
+    assert memqos(command, ".").code == 0
+
+    write_files({elsewhere: deployment("512m", Path(elsewhere).stem)})
+    assert_only_these_fail(elsewhere)
+
+
+def test_overlay_stays_in_the_check_if_a_template_in_its_base_is_excluded():
+    write_files(overlays(VARIABLE))
+    exclude_as_told("plan-cgroups")
+
+    write_files({"prod/kustomization.yaml": patching(path="web.yaml")})
+    write_files({"prod/web.yaml": deployment("512m")})
+
+    assert_only_these_fail("prod/web.yaml")
+
+
+@pytest.mark.parametrize("pattern", ["base", "base/*"])
+@pytest.mark.parametrize("patch", [VARIABLE, deployment("1GB", "db")])
+def test_excluded_base_does_not_excuse_the_patch_of_an_overlay(pattern, patch):
+    write_files(overlays(DB) | {"prod/kustomization.yaml": patching(path="db.yaml")})
+    write_files({"prod/db.yaml": patch})
+
+    assert plan("--exclude", pattern).code == plan().code != 0
+
+
+def test_hint_names_each_link_to_a_template():
+    write_files({"a/db.yaml": VARIABLE, "b/web.yaml": deployment()})
+    Path("b/db.yaml").symlink_to("../a/db.yaml")
+
+    assert exclude_as_told("plan-cgroups") == ["a/db.yaml", "b/db.yaml"]
+    assert plan().code == 0
+
+
+def test_excluded_chart_takes_its_unparsable_values_with_it():
+    write_files({**chart_at("shop", SHOP | {"values.yaml": f"{TEMPLATE}\n{{{{"}), "db.yaml": DB})
+
+    assert exclude_as_told("list-killable") == ["shop/Chart.yaml"]
+    assert plan().code == 0
+
+
+def test_several_paths_are_spelled_for_the_settings_above(monkeypatch):
+    files = {f"k8s/{name}": text for name, text in overlays(DB, REMOTE_COMPONENT).items()}
+    write_files({**files, "k8s/db.yaml": DB, ".memqos.yaml": "exclude: []"})
+    monkeypatch.chdir("k8s")
+
+    text = " ".join(memqos("plan-cgroups", ".").out.split())
+
+    (listed,) = re.findall(r"list (.+?) under exclude in \.\./\.memqos\.yaml", text)
+    assert sorted(re.split(",? and |, ", listed)) == [f"k8s/{file}" for file in CHAIN]
 
 
 @pytest.mark.parametrize("file", ["portal/dev-values.yaml", "envs/dev/portal.yaml"])
