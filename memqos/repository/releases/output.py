@@ -17,10 +17,22 @@ from memqos.repository.charts.output import MARKER_FILE, SEPARATOR
 from memqos.repository.releases.placeholders import has_placeholder
 
 
+# A value on the line of its key, as in "memory: 1Gi". In a schema, only a default has that.
+_MEMORY_VALUE = re.compile(rb"""[mM]emory[\\"']* *:[ \t]*[^\s]""")
+# A line that is neither empty nor a comment.
+_CONTENT_LINE = re.compile(rb"(?m)^[ \t]*[^\s#]")
+
+
 def without_definitions(output: bytes) -> bytes:
     """Remove the CustomResourceDefinitions, which have no pods but can be most of the output."""
     documents = output.split(SEPARATOR)
     return SEPARATOR.join([documents[0], *(item for item in documents[1:] if not _is_crd(item))])
+
+
+def has_only_sizeless_definitions(content: bytes) -> bool:
+    """Return whether a file has only CustomResourceDefinitions, and none states a memory size."""
+    texts = list(filter(_CONTENT_LINE.search, (b"\n" + content).split(b"\n---")))
+    return bool(texts) and all(map(_is_crd, texts)) and not _MEMORY_VALUE.search(content)
 
 
 class HelmObjects(NamedTuple):
