@@ -23,6 +23,8 @@ MAX_FILES = 50_000
 MAX_BYTES = 128 * 1024 * 1024
 # Python creates and removes directories recursively.
 _MAX_DEPTH = 200
+_BLOCK_BYTES = 4096
+_PREFIX = "memqos-"
 
 
 @define
@@ -47,6 +49,11 @@ class Workspace:
     def copy(self) -> str:
         """The directory that stands for the repository."""
         return os.path.join(self.scratch, COPY)
+
+    @property
+    def disk_bytes(self) -> int:
+        """About how much of the disk the copy takes."""
+        return self._bytes + self._files * _BLOCK_BYTES
 
     def locate(self, path: str) -> str:
         """Return the place of a file or directory in the copy."""
@@ -81,7 +88,7 @@ class Workspace:
             for entry in list(os.scandir(ancestors[-1])):
                 name = os.path.join(directory, entry.name)
                 is_directory = os.path.isdir(entry.path)
-                is_private = entry.name.lower() == ".git" or entry.path == self.scratch
+                is_private = entry.name.lower() == ".git" or self._is_workspace(entry.path)
                 if is_private or is_ignored(name, is_directory):
                     continue
                 path = os.path.join(top, name)
@@ -114,6 +121,11 @@ class Workspace:
         self._count(0)
         os.symlink(directory, self._prepare(path))
 
+    def _is_workspace(self, path: str) -> bool:
+        """Return whether a path is this workspace or another. TMPDIR can be inside a chart."""
+        directory, name = os.path.split(path)
+        return directory == os.path.dirname(self.scratch) and name.startswith(_PREFIX)
+
     def _prepare(self, path: str) -> str:
         destination = self.locate(path)
         if destination.count("/") > _MAX_DEPTH:
@@ -142,7 +154,7 @@ def open_workspace(root: str, stop: Event) -> Iterator[Workspace]:
         InputError: A link leaves the repository, or the copy exceeds a limit.
     """
     try:
-        with TemporaryDirectory(prefix="memqos-") as scratch:
+        with TemporaryDirectory(prefix=_PREFIX) as scratch:
             yield Workspace(root, os.path.realpath(scratch), stop)
     except OSError as error:
         raise host_io_error(error.filename or "the temporary copy", error) from error

@@ -18,6 +18,8 @@ pytestmark = pytest.mark.usefixtures("work_tree")
 
 FIND = shutil.which("find")
 SLEEP = shutil.which("sleep")
+# The last argument is "." for Kustomize, and a directory in the copy for Helm.
+TO_COPY = f'for last; do :; done; cd "${{last%%/{workspace.COPY}*}}/{workspace.COPY}"'
 
 
 @pytest.fixture
@@ -26,7 +28,7 @@ def tools(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     directory = tmp_path / "bin"
     directory.mkdir()
     for name in ("helm", "kustomize"):
-        script = f"cd {workspace.COPY} && {FIND} . ! -type d -printf '%y:%P ' > {directory}/seen"
+        script = f"{TO_COPY} && {FIND} . ! -type d -printf '%y:%P ' > {directory}/seen"
         (directory / name).write_text(f"#!/bin/sh\n{script}\n")
         (directory / name).chmod(0o755)
     monkeypatch.setenv("PATH", str(directory))
