@@ -88,8 +88,8 @@ MEMBERS = {
     "NodeFacts": "name capacity_bytes allocatable_bytes hugepage_bytes hugepages_by_size "
     "swap_bytes runs_with_swap kernel kubelet_version runtime system page_size cgroup_version",
     "Plan": "cgroups pods kubelet_starts report to_dict",
-    "PlanOptions": "kubelet_config kubelet_version node exclude chart_dir baseline fail_on "
-    "allow_empty use_ignores isolated",
+    "PlanOptions": "kubelet_config kubelet_version node exclude chart_dir cache_dir baseline "
+    "fail_on allow_empty use_ignores isolated",
     "PlannedCgroup": "role path files unknown_files pod container qos",
     "Pod": "kind namespace name path containers",
     "RepositoryPlan": "plan report status to_dict",

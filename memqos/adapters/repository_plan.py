@@ -13,6 +13,7 @@ from memqos.adapters.fs.spelling import path_from, pattern_from, respell
 from memqos.adapters.manifests import load_nodes, require_used
 from memqos.adapters.node.kubelet.config import StrPath
 from memqos.adapters.plan import PlanInput, read_plan_input
+from memqos.adapters.repository.cache_directory import require_outside
 from memqos.adapters.repository.scan import Progress, read_repository, render_repository
 from memqos.adapters.repository.settings import (
     PATH_PRESETS,
@@ -61,6 +62,8 @@ class PlanOptions:
         exclude: Glob patterns of the paths to skip, in addition to those of the settings.
         chart_dir: The directory to which ``memqos download-charts`` has downloaded the remote
             charts. Without it, they are out of scope.
+        cache_dir: A directory outside the repository in which to keep the output of Helm and
+            Kustomize for later calls. Without it, nothing is kept.
         baseline: The path of a baseline. An empty string turns off that of the settings.
         fail_on: The severities and codes that count as failures, besides errors.
         allow_empty: Whether to accept manifests without pods.
@@ -73,6 +76,7 @@ class PlanOptions:
     node: NodeFacts = Factory(NodeFacts)
     exclude: tuple[str, ...] = field(default=(), converter=_strings)
     chart_dir: StrPath | None = None
+    cache_dir: StrPath | None = None
     baseline: StrPath | None = None
     fail_on: tuple[str, ...] = field(default=(), converter=_strings)
     allow_empty: bool = field(default=False, converter=plain_scalar)
@@ -198,7 +202,10 @@ def plan_repository(
         Settings(path_from(start, SETTINGS_FILE)) if given.isolated else read_settings_file(start)
     )
     names = [path_from(start, path) for path in _strings(paths)]
-    run = run_plan(names, _with_settings(_starting_at(start, given), settings), settings)
+    given = _starting_at(start, given)
+    if given.cache_dir is not None:
+        require_outside(os.fspath(given.cache_dir), names, start)
+    run = run_plan(names, _with_settings(given, settings), settings)
     report = evolve(run.plan.report, fail_on=run.options.fail_on)
     return RepositoryPlan(evolve(run.plan, report=report))
 
@@ -213,6 +220,7 @@ def _starting_at(start: str, options: CommandOptions) -> CommandOptions:
         kubelet_config=[path_from(start, path) for path in options.kubelet_config],
         exclude=[pattern_from(start, pattern) for pattern in options.exclude],
         chart_dir=moved(options.chart_dir),
+        cache_dir=moved(options.cache_dir),
         baseline=moved(options.baseline),
     )
 
@@ -307,6 +315,7 @@ def _scan_options(options: CommandOptions, settings: Settings, baseline: str) ->
         settings_files=[settings.file, baseline] if baseline else [settings.file],
         isolated=options.isolated,
         chart_directory=None if options.chart_dir is None else os.fspath(options.chart_dir),
+        cache_directory=None if options.cache_dir is None else os.fspath(options.cache_dir),
     )
 
 

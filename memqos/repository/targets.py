@@ -73,6 +73,8 @@ class Target:
         provenance: That of the objects in its output.
         values_place: Where the values of a chart are written.
         has_placeholders: Whether a word stands in for values that only the cluster has.
+        sources: The names of the targets and the files from which it gets values, patches or
+            variables.
         findings: What is wrong with its values, once it has rendered.
         deployment: For a deployed folder, who deploys it and how.
         suffix: The end of its name, if its folder is deployed in several ways.
@@ -91,6 +93,7 @@ class Target:
     provenance: Provenance
     values_place: Whereabouts
     has_placeholders: bool = False
+    sources: frozenset[str] = frozenset()
     findings: tuple[Finding, ...] = ()
     deployment: Deployment | None = None
     suffix: str = ""
@@ -210,6 +213,7 @@ def deployed_target(
             route=route,
             missing_parts=source.inputs.missing_parts,
         ),
+        sources=frozenset({*_sources_of(item, *folder.holders), *overrides}),
         deployment=deployment,
         suffix=suffix,
         edits=folder.edits,
@@ -272,6 +276,7 @@ def release_target(
             item.name, list(map(inventory.name_of, written_in)), rendered_from
         ),
         has_placeholders=True,
+        sources=frozenset({*_sources_of(item, *release.holders), *chart.values}),
         findings=tuple(
             ignored_size(path, item.subject, Location(item.file, item.line))
             for path in release.ignored_sizes
@@ -285,6 +290,10 @@ def release_target(
 def values_files(chart: Chart, inventory: Inventory) -> set[str]:
     """Return the files that override a chart's defaults, as a search names them."""
     return {inventory.paths.shown(file, chart.directory) for file in chart.values}
+
+
+def _sources_of(*items: Declaration) -> set[str]:
+    return {name for item in items for name in (item.source, item.file)}
 
 
 def _name_of(chart: Chart) -> str:

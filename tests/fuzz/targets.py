@@ -86,6 +86,7 @@ from memqos.repository.kustomizations.unmatched_patches import (
     patches_without_target,
     without_patch,
 )
+from memqos.repository.output.cache_rules import has_plain_secret, reads_clock
 from memqos.repository.releases.model import OutOfScopeError
 from memqos.repository.releases.secrets import has_plain_values, secret_text
 from memqos.repository.releases.template_patches import can_set_release, effective_part
@@ -301,6 +302,14 @@ def read_secret(data: object) -> None:
         has_plain_values(text)
 
 
+def judge_for_cache(content: bytes) -> None:
+    """Decide whether a file keeps a run out of the cache. Doubt must never let one in."""
+    assert has_plain_secret(content, if_invalid=True) >= has_plain_secret(
+        content, if_invalid=False
+    )
+    reads_clock(content)
+
+
 def check_chart_url(url: str) -> None:
     """Check a URL. If it is accepted, another parser must find the same host in it."""
     server = server_of(url)
@@ -472,6 +481,14 @@ TARGETS = (
         "secret-values",
         plain(read_secret),
         words("data: {values.yaml: YTogMUdp}\n---\nstringData: {values.yaml: 'a: ENC[b]'}"),
+    ),
+    Target(
+        "cache-rules",
+        judge_for_cache,
+        words(
+            "kind: Secret\ndata: {a: 'ENC[b]'}\n---\nsecretGenerator: [{literals: [a=b]}]",
+            'patch: "{kind: Secret, stringData: {a: b}}"\ndate: "{{ now }}"',
+        ),
     ),
     Target(
         "flux-variables",

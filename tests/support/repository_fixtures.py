@@ -9,6 +9,7 @@ from threading import Thread
 
 import pytest
 
+from tests.support.caches import Cache
 from tests.support.chart_servers import ChartSite, make_certificate, serve_charts
 from tests.support.repositories import deployment, write_files
 from tests.support.snippets import run_shell
@@ -28,6 +29,12 @@ def renderers(monkeypatch: pytest.MonkeyPatch) -> None:
     """Put helm and kustomize on PATH."""
     for name, package in (("helm", HELM), ("kustomize", KUSTOMIZE)):
         monkeypatch.setenv("PATH", str(conda_program(name, package).parent), prepend=os.pathsep)
+
+
+@pytest.fixture
+def tool_cache(work_tree: Path, monkeypatch: pytest.MonkeyPatch) -> Cache:
+    """Make the work tree a real one, and turn on the default cache in a temporary home."""
+    return Cache(work_tree.with_name("home"), monkeypatch)
 
 
 @pytest.fixture

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import repeat
+from pathlib import Path
 
 import click
 from attrs import frozen
 
 from memqos.adapters.manifests import require_used
 from memqos.adapters.process import exit_on_signals
+from memqos.adapters.repository.cache_directory import is_shared, require_outside
 from memqos.adapters.repository.scan import Found, Progress, read_repository, render_repository
 from memqos.adapters.repository.settings import SETTINGS_FILE
 from memqos.manifests.reader import Entry, ReadOptions
@@ -22,6 +25,7 @@ from memqos_cli.options.defaults import is_isolated, read_settings
 from memqos_cli.options.named_files import config_files
 from memqos_cli.output.model import Output
 from memqos_cli.output.progress import progress, start_stage
+from memqos_cli.output.terminal import note
 
 
 @frozen(kw_only=True)
@@ -32,6 +36,8 @@ class ManifestOptions:
     filenames: tuple[str, ...]
     exclude: tuple[str, ...]
     chart_dir: str | None = None
+    cache_dir: str | None = None
+    no_cache: bool = False
     allow_empty: bool = False
     strict: bool = False
     default_path: str | None = None
@@ -43,6 +49,17 @@ class ManifestOptions:
         if not names and self.default_path:
             return (self.default_path,)
         return names
+
+    def choose_cache(self, paths: Sequence[str]) -> str | None:
+        """Return the directory for the cache of a scan of some paths, or None for no cache."""
+        if self.no_cache:
+            return None
+        if not self.cache_dir:
+            return _default_cache()
+        require_outside(self.cache_dir, paths)
+        if is_shared(self.cache_dir):
+            note(f"the cache is off, because another user can write to {self.cache_dir}")
+        return self.cache_dir
 
     def read(self, *, lines: bool, output: Output) -> Scan:
         """Read and render the manifests for a check in which every target must render."""
@@ -59,6 +76,7 @@ class ManifestOptions:
             chart_values=settings.charts,
             api_versions=settings.api_versions,
             chart_directory=self.chart_dir,
+            cache_directory=self.choose_cache(paths),
             settings_files=[settings.file],
             settings_directory=settings.directory,
             verbose=output.verbose,
@@ -66,6 +84,18 @@ class ManifestOptions:
             isolated=is_isolated(),
         )
         return read_repository(paths, options, ProgressBar())
+
+
+def _default_cache() -> str | None:
+    # The jobs of pull requests can share a home directory, and one could forge another's result.
+    if "CI" in os.environ:
+        return None
+    parent = Path(os.environ.get("XDG_CACHE_HOME", ""))
+    if parent.is_absolute():  # The XDG specification says to ignore any other.
+        return str(parent / "memqos")
+    with suppress(RuntimeError):  # A user in a container can lack a home.
+        return str(Path.home() / ".cache/memqos")
+    return None
 
 
 class ProgressBar(Progress):
@@ -113,6 +143,14 @@ _PATH_OPTIONS = {
         help="Render remote charts from this directory, which download-charts has filled. A chart "
         "that is missing from it then makes the result UNKNOWN. Default: $MEMQOS_CHART_DIR.",
     ),
+    "cache_dir": click.option(
+        "--cache-dir",
+        type=click.Path(readable=False),
+        metavar="DIR",
+        help="Keep the output of Helm and Kustomize in this directory, which must be outside the "
+        "repository. Default: $MEMQOS_CACHE_DIR, else $XDG_CACHE_HOME/memqos unless $CI is set.",
+    ),
+    "no_cache": click.option("--no-cache", is_flag=True, help="Neither read nor write the cache."),
 }
 #: Passes a `ManifestOptions` to the command as ``manifests``.
 manifest_path_options = option_group("manifests", ManifestOptions, _PATH_OPTIONS)

@@ -30,7 +30,7 @@ OPTION_GROUPS: Final = {
     "Prometheus": "prometheus query bearer-token-file",
     "Finding": "fail-on fail-on-unknown-kinds baseline write-baseline no-ignores",
     "Output": "output plot textfile listen metrics record record-size actions source-dir",
-    "General": "quiet verbose isolated debug help",
+    "General": "quiet verbose isolated cache-dir no-cache debug help",
 }
 _HEADINGS: Final = {
     f"--{name}": f"{group} options"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
@@ -27,6 +28,19 @@ def repository_root(directory: str, start: str = ".") -> str:
         return root
     path, start = os.path.realpath(directory), os.path.realpath(start)
     return start if Path(path).is_relative_to(start) else path
+
+
+def enclosing_repository(
+    directory: str, scanned_paths: Iterable[str], start: str = "."
+) -> str | None:
+    """Return the root of a scanned repository that contains a directory, if there is one."""
+    real = Path(os.path.realpath(directory))
+    for path in scanned_paths:
+        top = path if os.path.isdir(path) else os.path.dirname(path) or "."
+        root = repository_root(top, start)
+        if real.is_relative_to(root):
+            return root
+    return None
 
 
 def require_inside(path: str, root: str) -> str:

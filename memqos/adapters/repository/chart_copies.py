@@ -14,6 +14,7 @@ from attrs import evolve
 
 from memqos.adapters.fs.files import read_file
 from memqos.adapters.repository.boundary import require_inside
+from memqos.adapters.repository.cache_keys import ToolFiles
 from memqos.adapters.repository.chart_dependencies import find_dependencies
 from memqos.adapters.repository.chart_store import ChartStore
 from memqos.adapters.repository.workspace import Workspace, open_workspace
@@ -32,7 +33,7 @@ _SUBCHART_FILE = r"(charts/[^/]+/)+Chart\.yaml"
 class ChartCopy(NamedTuple):
     """A chart with its dependencies, in a workspace that has nothing else."""
 
-    workspace: Workspace
+    contents: ToolFiles
     directory: str
     files: frozenset[str]  # those that a report may name, below `directory`
 
@@ -103,7 +104,8 @@ def _copy_chart(chart: Chart, workspace: Workspace, store: ChartStore | None) ->
         first, *others = dict.fromkeys(errors)  # The dependencies share an error of their lock.
         first.others = others
         raise first
-    return ChartCopy(workspace, workspace.locate(top), frozenset(() if chart.remote else files))
+    named_files = frozenset(() if chart.remote else files)
+    return ChartCopy(ToolFiles(workspace), workspace.locate(top), named_files)
 
 
 def _copy_tree(

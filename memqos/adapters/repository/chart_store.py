@@ -23,7 +23,7 @@ from tempfile import mkdtemp
 from attrs import field, frozen
 
 from memqos.adapters.fs.files import read_file
-from memqos.adapters.repository.boundary import repository_root
+from memqos.adapters.repository.boundary import enclosing_repository
 from memqos.errors import InputError, MemqosError
 from memqos.formats.fields import text_at
 from memqos.formats.helm_values import parse_values
@@ -105,17 +105,12 @@ def open_chart_store(directory: str, scanned_paths: Iterable[str], start: str = 
     Raises:
         InputError: It is in a scanned repository, where a pull request could add a false chart.
     """
-    real = os.path.realpath(directory)
-    for path in scanned_paths:
-        root = repository_root(
-            path if os.path.isdir(path) else os.path.dirname(path) or ".", start
+    if root := enclosing_repository(directory, scanned_paths, start):
+        raise InputError(
+            f"the directory for downloaded charts, {directory}, is inside {root}, so a "
+            "committed file could pass for a download; choose one outside of it"
         )
-        if os.path.commonpath([real, root]) == root:
-            raise InputError(
-                f"the directory for downloaded charts, {directory}, is inside {root}, so a "
-                "committed file could pass for a download; choose one outside of it"
-            )
-    return ChartStore(real)
+    return ChartStore(os.path.realpath(directory))
 
 
 def chart_version(directory: str) -> str | None:

@@ -6,6 +6,7 @@ import os
 import subprocess
 from contextlib import suppress
 
+from memqos.adapters.repository.boundary import work_tree
 from memqos.adapters.repository.tools import MAX_SECONDS, find_tool
 from memqos.errors import MissingDependencyError
 from memqos.repository.files.paths import is_below
@@ -19,22 +20,33 @@ class IgnoredPaths:
     """Asks Git once for each work tree, and only when the answer is needed."""
 
     def __init__(self) -> None:
-        self._by_root: dict[str, set[str]] = {}
+        self._by_root: dict[str, set[str] | None] = {}
 
     def includes(self, path: str, root: str) -> bool:
         """Return whether a path is in the work tree at `root`, but not in its repository."""
-        if root not in self._by_root:
-            self._by_root[root] = _ignored_paths(root)
         directory, name = os.path.split(path)
         real = os.path.join(os.path.realpath(directory), name)
-        return real in self._by_root[root] or is_below(real, self._by_root[root])
+        ignored = self._in(root) or set()
+        return real in ignored or is_below(real, ignored)
+
+    def may_include(self, real: str, root: str) -> bool:
+        """Like `includes`, but also ask a submodule, and return True if Git gives no answer."""
+        trees = [root]
+        if (nearest := work_tree(os.path.dirname(real))) and is_below(nearest, {root}):
+            trees.append(nearest)
+        return any(self._in(tree) is None or self.includes(real, tree) for tree in trees)
+
+    def _in(self, root: str) -> set[str] | None:
+        if root not in self._by_root:
+            self._by_root[root] = _ignored_paths(root)
+        return self._by_root[root]
 
 
-def _ignored_paths(root: str) -> set[str]:
+def _ignored_paths(root: str) -> set[str] | None:
     """Return the real paths of the untracked files and directories that Git ignores.
 
     A committed file is never among them, so a pull request cannot hide one with ``.gitignore``.
-    There are none if `root` is no work tree, or if Git fails or is missing.
+    There are none if `root` is no work tree. The result is None if Git fails or is missing.
     """
     if not os.path.lexists(os.path.join(root, ".git")):
         return set()
@@ -56,4 +68,4 @@ def _ignored_paths(root: str) -> set[str]:
         ).stdout
         names = filter(None, os.fsdecode(output).split("\0"))
         return {os.path.normpath(os.path.join(root, name)) for name in names}
-    return set()
+    return None

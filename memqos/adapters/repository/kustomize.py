@@ -14,11 +14,14 @@ import json
 import os
 import re
 from collections.abc import Mapping, Sequence
+from functools import partial
 from itertools import islice
 from threading import Event
 
 from memqos.adapters.fs.files import read_file
 from memqos.adapters.repository.kustomize_loader import KustomizationLoader
+from memqos.adapters.repository.cache_keys import ToolFiles
+from memqos.adapters.repository.tool_cache import GetOutput, ToolRun
 from memqos.adapters.repository.tools import find_tool, run_tool
 from memqos.adapters.repository.workspace import Workspace, open_workspace
 from memqos.errors import MemqosError, redact_url
@@ -63,6 +66,7 @@ _MAX_BUILDS = 100
 def render_kustomization(
     kustomization: Kustomization,
     stop: Event,
+    get_output: GetOutput,
     charts: Sequence[Sequence[bytes] | None] = (),
     *,
     loads_any_file: bool = False,
@@ -72,6 +76,7 @@ def render_kustomization(
     Args:
         kustomization: What to build.
         stop: Set to abandon the build.
+        get_output: Runs Kustomize, unless a cache has its output.
         charts: The objects for each entry of ``helmCharts``, or None if they are unknown.
         loads_any_file: Whether it may load a file from another directory of the repository.
 
@@ -92,7 +97,7 @@ def render_kustomization(
         for _ in range(_MAX_BUILDS):
             _check_copy(workspace, workspace.locate(kustomization.real))
             try:
-                return _build(workspace, stop)
+                return _build(workspace, stop, get_output)
             except RenderError as failure:
                 error = failure
             if not _drop_unmatched_patch(error, kustomization, lacking_charts, workspace):
@@ -100,11 +105,13 @@ def render_kustomization(
         raise _reported(error, kustomization)
 
 
-def _build(workspace: Workspace, stop: Event) -> bytes:
+def _build(workspace: Workspace, stop: Event, get_output: GetOutput) -> bytes:
     program = find_tool("kustomize", "kubectl")
     verb = "build" if os.path.basename(program) == "kustomize" else "kustomize"
     noise = f"{_ACCUMULATING}|{re.escape(workspace.copy + os.sep)}"
-    return run_tool([program, verb, "."], workspace.scratch, stop, noise=noise)
+    argv = [program, verb, "."]
+    start = partial(run_tool, argv, workspace.scratch, stop, noise=noise)
+    return get_output(ToolRun(argv, [ToolFiles(workspace)], start))
 
 
 def _reported(error: RenderError, kustomization: Kustomization) -> RenderError:

@@ -10,7 +10,7 @@ from contextlib import contextmanager, suppress
 from tempfile import TemporaryDirectory
 from threading import Event
 
-from attrs import define
+from attrs import Factory, define
 
 from memqos.adapters.fs.files import host_io_error
 from memqos.adapters.repository.boundary import require_inside
@@ -37,11 +37,13 @@ class Workspace:
         root: The real path of the repository.
         scratch: The real path of the temporary directory.
         stop: Set to abandon the copy.
+        originals: The real paths of the files that were copied.
     """
 
     root: str
     scratch: str
     stop: Event
+    originals: set[str] = Factory(set)
     _files: int = 0
     _bytes: int = 0
 
@@ -67,6 +69,7 @@ class Workspace:
         if not stat.S_ISREG(status.st_mode):
             raise HostIOError(path, "is not a regular file")
         self._count(status.st_size)
+        self.originals.add(real)
         shutil.copyfile(real, self._prepare(path))
 
     def add_tree(self, top: str, is_ignored: Callable[[str, bool], bool], place: str) -> list[str]:

@@ -44,8 +44,15 @@ _CHECKSUM = rb"[0-9a-f]{32,}"
 # The words of "args: [a,b]" are "args:", "a" and "b". A random password in Base64 stays one word.
 _WORD = rb"""[^\s,"'\[\]{}]+"""
 
+
+class Afresh(NamedTuple):
+    """Values for which Helm must really run, because a cache would hide what varies by itself."""
+
+    values: Mapping[str, Any]
+
+
 #: Yields values, and is sent Helm's output for them, or None if the chart rejects them.
-type Probe[Result] = Generator[Mapping[str, Any], bytes | None, Result]
+type Probe[Result] = Generator[Mapping[str, Any] | Afresh, bytes | None, Result]
 
 
 class UnreadBlock(NamedTuple):
@@ -234,8 +241,7 @@ def _without_effect(values: Mapping[str, Any], blocks: Sequence[Path]) -> Probe[
     marked = values
     for number, block in enumerate(blocks):
         marked = _mark(marked, block, number)
-    output = yield marked
-    text = _with_decoded_secrets(output or b"")
+    text = _with_decoded_secrets((yield marked) or b"")
     absent = [
         block for number, block in enumerate(blocks) if _MARKER.format(number).encode() not in text
     ]
@@ -244,7 +250,7 @@ def _without_effect(values: Mapping[str, Any], blocks: Sequence[Path]) -> Probe[
 
     # A chart can also calculate with a size, as for a heap. Random passwords differ anyway, and so
     # does the order of whatever a template prints for the keys of a map.
-    first, second = _words((yield values)), _words((yield values))
+    first, second = _words((yield Afresh(values))), _words((yield Afresh(values)))
 
     def is_unchanged(changed_output: bytes | None) -> bool:
         changed = _words(changed_output)
@@ -252,13 +258,14 @@ def _without_effect(values: Mapping[str, Any], blocks: Sequence[Path]) -> Probe[
             return False
         return first & second <= changed
 
-    if is_unchanged(output):
+    # An output from a cache can have an older date in it, which would pass for an effect.
+    if is_unchanged((yield Afresh(marked))):
         return absent
     if len(blocks) == 1:
         return []
     without_effect = []
     for block in absent:
-        if is_unchanged((yield _mark(values, block, 0))):
+        if is_unchanged((yield Afresh(_mark(values, block, 0)))):
             without_effect.append(block)  # noqa: PERF401 - a comprehension cannot yield
     return without_effect
 

@@ -6,7 +6,7 @@ Source: ``Generator`` and ``LoadVariables`` in the package ``kustomize`` of flux
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 from memqos.formats.fields import is_ciphertext, list_at, lookup, text_at
@@ -30,13 +30,16 @@ def _folders(item: Declaration, references: References, files: RepositoryFiles) 
     components = components_of(spec, path, files)
     namespace = text_at(spec, "targetNamespace")
     source = _referenced(lookup(spec, "sourceRef"), "GitRepository", item, references)
+    entries = list_at(spec, "postBuild", "substituteFrom")
+    config_maps = [_referenced(entry, "ConfigMap", item, references) for entry in entries]
     folder = Folder(
         path=path,
         repository=text_at(spec, "sourceRef", "name"),
         url=text_at(source.body, "spec", "url") if source else "",
         edits=Edits.of("" if "${" in namespace else namespace, inline_patches(spec), components),
         cluster=Cluster(is_own=not lookup(spec, "kubeConfig")),
-        variables=_variables(item, references),
+        variables=_variables(item, config_maps),
+        holders=tuple(filter(None, config_maps)),
         is_in_artifact=is_in_artifact,
         is_certain=not (is_in_artifact and names_own_folder),
     )
@@ -56,13 +59,12 @@ def config_map_names(item: Declaration) -> list[str]:
     return [text_at(entry, "name") for entry in entries if lookup(entry, "kind") == "ConfigMap"]
 
 
-def _variables(item: Declaration, references: References) -> Variables:
+def _variables(item: Declaration, config_maps: Sequence[Declaration | None]) -> Variables:
     """Merge the variables. A later ConfigMap overrides an earlier one, and inline ones do last."""
     post_build = lookup(item.body, "spec", "postBuild")
     values: dict[str, Value | None] = {}
     is_complete, has_remote = True, False
-    for entry in list_at(post_build, "substituteFrom"):
-        config_map = _referenced(entry, "ConfigMap", item, references)
+    for entry, config_map in zip(list_at(post_build, "substituteFrom"), config_maps, strict=True):
         # Something in the cluster can fill an empty ConfigMap.
         if config_map and config_map.body.get("data"):
             values.update(_values_in(config_map.body["data"], config_map))

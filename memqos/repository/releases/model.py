@@ -162,6 +162,7 @@ class Folder:
         cluster: The cluster that it goes to.
         default_namespace: The namespace of the objects that have none after the build.
         variables: What Flux substitutes. For any other deployer, this is None.
+        holders: The ConfigMaps that have supplied variables.
         listing: The files that count, unless it is built as a kustomization.
         override_files: See `Release`.
         element: See `Declaration`.
@@ -176,6 +177,7 @@ class Folder:
     cluster: Cluster = UNKNOWN_CLUSTER
     default_namespace: str = ""
     variables: Variables | None = None
+    holders: tuple[Declaration, ...] = field(default=(), eq=False, repr=False)
     listing: FolderListing = Factory(FolderListing)
     override_files: tuple[str, ...] = ()
     element: str = ""

@@ -32,6 +32,8 @@ class ScanOptions:
         chart_values: For a chart's directory, the values files of each way to render it.
         api_versions: The APIs that the cluster has, besides those of Kubernetes.
         chart_directory: Where the remote charts were downloaded to, if they were.
+        cache_directory: Where to keep the output of Helm and Kustomize. It is not used if it is in
+            a scanned repository.
         output_file: A file that the caller will write. It is treated as if it did not exist.
         settings_files: The files that the caller reads itself, such as a baseline. They are not
             reported as skipped.
@@ -49,6 +51,7 @@ class ScanOptions:
     chart_values: Mapping[str, Sequence[tuple[str, ...]]] = Factory(dict)
     api_versions: tuple[str, ...] = ()
     chart_directory: str | None = None
+    cache_directory: str | None = None
     output_file: str | None = None
     settings_files: Sequence[str] = ()
     config_files: Sequence[str] = ()
