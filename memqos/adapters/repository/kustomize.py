@@ -5,6 +5,7 @@ the files that `KustomizationLoader` has checked::
 
     workspace.scratch/
         kustomization.yaml    an overlay that adds the origin of each object
+        schema.json           an empty API schema, if the patches need no other
         COPY/                 workspace.copy, with the layout of the repository
 """
 
@@ -14,23 +15,28 @@ import json
 import os
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import islice
+from pathlib import Path
 from threading import Event
 
 from memqos.adapters.fs.files import read_file
-from memqos.adapters.repository.kustomize_loader import KustomizationLoader
+from memqos.adapters.repository.boundary import require_inside
 from memqos.adapters.repository.cache_keys import ToolFiles
+from memqos.adapters.repository.kustomize_loader import KustomizationLoader
 from memqos.adapters.repository.tool_cache import GetOutput, ToolRun
 from memqos.adapters.repository.tools import find_tool, run_tool
 from memqos.adapters.repository.workspace import Workspace, open_workspace
 from memqos.errors import MemqosError, redact_url
 from memqos.formats.documents import Document, parse_documents
 from memqos.repository.files.errors import Cause, RenderError
+from memqos.repository.kustomizations.api_schema import EMPTY_SCHEMA, patches_only_flux
 from memqos.repository.kustomizations.fields import (
     forward_to,
     is_empty,
     is_inline,
+    patch_entries,
     replaceable_files,
 )
 from memqos.repository.kustomizations.missing_parts import remote_urls
@@ -50,6 +56,7 @@ from memqos.repository.kustomizations.unmatched_patches import (
 
 
 _KUSTOMIZATION_FILE = "kustomization.yaml"
+_SCHEMA_FILE = "schema.json"
 # An error of Kustomize repeats this for each base on the way to its cause, so it is removed:
 #   accumulating resources: accumulation err='accumulating resources from 'base': '/repo/base'
 #   must resolve to a file': recursed accumulation of path '/repo/base':
@@ -92,10 +99,10 @@ def render_kustomization(
     with open_workspace(kustomization.root, stop) as workspace:
         _copy_inputs(kustomization, workspace)
         _rewrite(kustomization, workspace, charts, loads_any_file=loads_any_file)
-        _write_origin_overlay(workspace, workspace.locate(kustomization.real))
         lacking_charts = _lacking_charts(kustomization, charts)
         for _ in range(_MAX_BUILDS):
-            _check_copy(workspace, workspace.locate(kustomization.real))
+            copy = _check_copy(workspace, workspace.locate(kustomization.real))
+            _write_overlay(workspace, copy)
             try:
                 return _build(workspace, stop, get_output)
             except RenderError as failure:
@@ -195,12 +202,7 @@ def _drop_unmatched_patch(
     if owner is None or not patch.is_excused(owner, top, lacking_charts):
         return False
 
-    def parse(source: str) -> list[Document]:
-        if is_inline(source):
-            return parse_documents(source.encode("utf-8", "replace"), "patch")
-        path = os.path.normpath(os.path.join(owner.real, source))
-        return parse_documents(read_file(workspace.locate(path)), "patch")
-
+    parse = partial(_parse_in_copy, directory=workspace.locate(owner.real), workspace=workspace)
     name = os.path.basename(owner.file) if owner.document else _KUSTOMIZATION_FILE
     try:
         data: dict[str, object] = parse(name)[0].data
@@ -212,18 +214,43 @@ def _drop_unmatched_patch(
     return rest != data
 
 
-def _check_copy(workspace: Workspace, copied_directory: str) -> None:
+def _parse_in_copy(source: str, directory: str, workspace: Workspace) -> list[Document]:
+    """Parse inline YAML, or a file that the kustomization in a directory of the copy names."""
+    if is_inline(source):
+        return parse_documents(source.encode("utf-8", "replace"), "patch")
+    path = require_inside(os.path.normpath(os.path.join(directory, source)), workspace.copy)
+    return parse_documents(read_file(path), "patch")
+
+
+def _check_copy(workspace: Workspace, copied_directory: str) -> Kustomization:
     """Check the very files that Kustomize will see, because it can still follow ".." and URLs."""
     copy = KustomizationLoader(workspace.copy).load(copied_directory)
     downloads = map(redact_url, remote_urls(copy.inputs.missing_parts))
     problems = [*copy.problems, *(f"memqos cannot leave out {url}" for url in downloads)]
     if problems:
         raise RenderError(problems[0].replace(workspace.copy + os.sep, ""), Cause.REFUSED)
+    return copy
 
 
-def _write_origin_overlay(workspace: Workspace, copied_directory: str) -> None:
+def _write_overlay(workspace: Workspace, copy: Kustomization) -> None:
     """Request the origin annotations from outside the copy, so that no checked file changes."""
-    base = os.path.relpath(copied_directory, workspace.scratch)
-    overlay = {"resources": [base], "buildMetadata": ["originAnnotations"]}
-    with open(os.path.join(workspace.scratch, _KUSTOMIZATION_FILE), "w", encoding="utf-8") as file:
-        json.dump(overlay, file, ensure_ascii=False)
+    base = os.path.relpath(copy.real, workspace.scratch)
+    overlay: dict[str, object] = {"resources": [base], "buildMetadata": ["originAnnotations"]}
+    if _patches_need_no_schema(copy, workspace):
+        overlay["openapi"] = {"path": _SCHEMA_FILE}
+        Path(workspace.scratch, _SCHEMA_FILE).write_text(EMPTY_SCHEMA, "utf-8")
+    text = json.dumps(overlay, ensure_ascii=False)
+    Path(workspace.scratch, _KUSTOMIZATION_FILE).write_text(text, "utf-8")
+
+
+def _patches_need_no_schema(copy: Kustomization, workspace: Workspace) -> bool:
+    """Return whether a build has patches, and all are for Flux's own kinds."""
+    for item in copy.family().values():
+        patches = {}
+        for entry in patch_entries(item.data):
+            with suppress(MemqosError):  # Kustomize reports it.
+                documents = _parse_in_copy(entry.text, item.real, workspace)
+                patches[entry.text] = [document.data for document in documents]
+        if not patches_only_flux(item.data, patches):
+            return False
+    return bool(copy.inputs.patches)

@@ -55,7 +55,7 @@ class PatchEntry(NamedTuple):
 
 
 _PLUGIN_FIELDS = ("generators", "transformers", "validators")
-_PATCH_FIELDS = ("patchesstrategicmerge", "patches", "patchesjson6902")  # in the order of use
+PATCH_FIELDS = ("patchesstrategicmerge", "patches", "patchesjson6902")  # in the order of use
 # Fields with names of files, in a kustomization or a plugin's configuration.
 _FILE_FIELDS = (
     *("configurations", "crds", "env", "envs", "path", "paths", "targetfilepath"),
@@ -88,7 +88,7 @@ def is_remote(location: str) -> bool:
 
 def is_component(data: object) -> bool:
     """Return whether a kustomization is a component, which is not meant to be built by itself."""
-    return ("kind", "Component") in _flattened_fields(data)
+    return ("kind", "Component") in flattened_fields(data)
 
 
 def is_empty(data: object) -> bool:
@@ -96,7 +96,7 @@ def is_empty(data: object) -> bool:
     if not isinstance(data, dict):
         return data is None
     return all(
-        key in ("apiversion", "kind") or value is None for key, value in _flattened_fields(data)
+        key in ("apiversion", "kind") or value is None for key, value in flattened_fields(data)
     )
 
 
@@ -104,7 +104,7 @@ def has_helm_charts(data: object) -> bool:
     """Return whether a kustomization or a plugin's configuration makes Kustomize run Helm."""
     return any(
         (key in _HELM_FIELDS and value) or (key, value) == ("kind", "HelmChartInflationGenerator")
-        for key, value in _flattened_fields(data)
+        for key, value in flattened_fields(data)
     )
 
 
@@ -144,13 +144,13 @@ def is_leftover_patch(data: object) -> bool:
 
 def only_lists_resources(data: object) -> bool:
     """Return whether a kustomization outputs its resources without changing them."""
-    return all(key in _LISTING_FIELDS for key, _ in _flattened_fields(data))
+    return all(key in _LISTING_FIELDS for key, _ in flattened_fields(data))
 
 
 def references(data: object) -> Iterator[Reference]:
     """Yield what a kustomization or a plugin's configuration makes Kustomize load."""
-    for key, value in _flattened_fields(data):
-        if key in _PATCH_FIELDS:
+    for key, value in flattened_fields(data):
+        if key in PATCH_FIELDS:
             yield from _patch_files(value)
         elif key == "secretgenerator":
             for entry in references(value):
@@ -188,7 +188,7 @@ def replaceable_files(missing: Collection[tuple[str, Use]]) -> list[str]:
 
 def patch_entries(data: object) -> Iterator[PatchEntry]:
     """Yield the patches of a kustomization, in the order in which Kustomize applies them."""
-    for field in _PATCH_FIELDS:
+    for field in PATCH_FIELDS:
         key = key_in(data, field)
         entries = lookup(data, key)
         for index, entry in enumerate(entries if isinstance(entries, list) else ()):
@@ -201,7 +201,7 @@ def patch_entries(data: object) -> Iterator[PatchEntry]:
 
 
 def _patch_files(entry: object) -> Iterator[Reference]:
-    paths = [value for key, value in _flattened_fields(entry) if key == "path"]
+    paths = [value for key, value in flattened_fields(entry) if key == "path"]
     for path in paths if isinstance(entry, dict) else [entry]:
         if path not in (None, ""):
             yield Reference(path, Use.PATCH)
@@ -233,7 +233,7 @@ def with_items(data: object, field: str, items: Sequence[object]) -> dict[str, o
     return copy
 
 
-def _flattened_fields(data: object) -> Iterator[tuple[str, object]]:
+def flattened_fields(data: object) -> Iterator[tuple[str, object]]:
     """Yield each key with its value, or with each item of a list. Go ignores the case of keys."""
     for key, value in data.items() if isinstance(data, dict) else ():
         for item in value if isinstance(value, list) else [value]:
