@@ -87,7 +87,8 @@ from memqos.repository.kustomizations.unmatched_patches import (
     without_patch,
 )
 from memqos.repository.output.cache_rules import has_plain_secret, reads_clock
-from memqos.repository.releases.model import OutOfScopeError
+from memqos.repository.releases.flux_artifacts import original_of
+from memqos.repository.releases.model import Declaration, OutOfScopeError, Provenance
 from memqos.repository.releases.secrets import has_plain_values, secret_text
 from memqos.repository.releases.template_patches import can_set_release, effective_part
 from memqos.repository.releases.variables import Value, Variables
@@ -232,6 +233,18 @@ def check_releases(data: bytes) -> None:
         ):
             values = release.merge_values(repository, repository, [])
             answered(unread_blocks(values, chart), lambda _: b"")
+
+
+def follow_artifacts(data: bytes) -> None:
+    """Look for the original of a folder in an artifact, which must be in the repository."""
+    bodies = (each.data for each in documents.parse_documents(data, "-"))
+    objects = [
+        Declaration(body, "-", Provenance("-", "")) for body in bodies if isinstance(body, dict)
+    ]
+    for deployer in objects:
+        if original := original_of("prod", deployer, objects):
+            for path in (original.path, *original.copied_folders):
+                assert {"", ".", ".."}.isdisjoint(path.split("/"))
 
 
 def chart_with(template: str) -> ChartContents:
@@ -730,6 +743,7 @@ TARGETS = (
             '{{ define "a" }}{{ lookup "v1" }}{{ fail (printf "no %s\\n" .b) }}{{ end }}'
         ),
     ),
+    Target("artifacts", follow_artifacts, files("tests/data/inputs/artifacts.yaml")),
     Target("releases", check_releases, files("tests/data/inputs/releases/*")),
     Target(
         "chart-dependencies",

@@ -167,11 +167,19 @@ def _deployments_of(item: Declaration, state: Rendering, facts: Facts) -> list[D
             for start in files.starts:
                 directory = posixpath.normpath(posixpath.join(start, folder.path))
                 shown = state.inventory.paths.shown(directory, item.file)
-                if source := facts[Edited(shown, root, folder.edits, folder.listing)]:
+                source = facts[Edited(shown, root, folder.edits, folder.listing)]
+                if source and not _needs_more_than_artifact(source, folder, start):
                     return Deployment(evolve(item, element=folder.element), folder, source)
         return Deployment(evolve(item, element=folder.element), folder, None)
 
     return for_each(locate, read(item, state.references, files))
+
+
+def _needs_more_than_artifact(source: Kustomization, folder: Folder, start: str) -> bool:
+    """Return whether a folder refers to a file that Flux does not copy along with it."""
+    copied = [posixpath.join(start, path) for path in folder.copied_folders]
+    needed = (source.real, *source.inputs.paths) if copied else ()
+    return not all(any(is_inside(path, each) for each in copied) for path in needed)
 
 
 def _needs_build(state: Rendering, facts: Facts, deployment: Deployment) -> bool:

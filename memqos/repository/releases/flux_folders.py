@@ -14,6 +14,8 @@ from memqos.manifests.gitops import FLUX_KUSTOMIZATION
 from memqos.repository.files.facts import RepositoryFiles
 from memqos.repository.kustomizations.edits import Edits, inline_patches
 from memqos.repository.releases.deployer import Deployer
+from memqos.repository.releases.flux_artifacts import GENERATOR, original_of
+from memqos.repository.releases.git_sources import BOOTSTRAP_SOURCE
 from memqos.repository.releases.model import Cluster, Declaration, Folder, OutOfScopeError
 from memqos.repository.releases.references import References, remote_keys
 from memqos.repository.releases.source_paths import components_of
@@ -24,9 +26,16 @@ def _folders(item: Declaration, references: References, files: RepositoryFiles) 
     spec = item.body.get("spec")
     # Flux resolves ".." at the root of the repository.
     path = posixpath.normpath("/" + text_at(spec, "path").lstrip("/")).lstrip("/") or "."
-    # The path ./prod in an artifact would pass for clusters/prod, which has this deployer.
+    repository, is_certain = text_at(spec, "sourceRef", "name"), True
+    copied_folders: tuple[str, ...] = ()
     is_in_artifact = text_at(spec, "sourceRef", "kind") == "ExternalArtifact"
-    names_own_folder = f"/{path}/" in f"/{item.file}"
+    if is_in_artifact:
+        # A generator elsewhere can belong to another cluster, which uses the same names.
+        if original := original_of(path, item, references.beside(item, GENERATOR)):
+            repository, path, copied_folders = BOOTSTRAP_SOURCE, *original
+        else:
+            # The path ./prod would pass for clusters/prod, which has this deployer.
+            is_certain = f"/{path}/" not in f"/{item.file}"
     components = components_of(spec, path, files)
     namespace = text_at(spec, "targetNamespace")
     source = _referenced(lookup(spec, "sourceRef"), "GitRepository", item, references)
@@ -34,14 +43,15 @@ def _folders(item: Declaration, references: References, files: RepositoryFiles) 
     config_maps = [_referenced(entry, "ConfigMap", item, references) for entry in entries]
     folder = Folder(
         path=path,
-        repository=text_at(spec, "sourceRef", "name"),
+        repository=repository,
         url=text_at(source.body, "spec", "url") if source else "",
         edits=Edits.of("" if "${" in namespace else namespace, inline_patches(spec), components),
         cluster=Cluster(is_own=not lookup(spec, "kubeConfig")),
         variables=_variables(item, config_maps),
         holders=tuple(filter(None, config_maps)),
         is_in_artifact=is_in_artifact,
-        is_certain=not (is_in_artifact and names_own_folder),
+        copied_folders=copied_folders,
+        is_certain=is_certain,
     )
     return [folder]
 
@@ -49,7 +59,7 @@ def _folders(item: Declaration, references: References, files: RepositoryFiles) 
 KUSTOMIZATION = Deployer(
     FLUX_KUSTOMIZATION,
     folders=_folders,
-    referenced_kinds=("ConfigMap", "GitRepository.source.toolkit.fluxcd.io"),
+    referenced_kinds=("ConfigMap", "GitRepository.source.toolkit.fluxcd.io", GENERATOR),
 )
 
 

@@ -16,8 +16,8 @@ from attrs import frozen
 from memqos.repository.releases.model import Folder
 
 
-# The source that "flux bootstrap" and the Flux Operator create for the cluster's own repository.
-_BOOTSTRAP_SOURCE = "flux-system"
+#: The source that "flux bootstrap" and the Flux Operator create for the cluster's own repository.
+BOOTSTRAP_SOURCE = "flux-system"
 
 
 @frozen(slots=False)
@@ -42,7 +42,7 @@ class GitSources:
 
     def is_from_here(self, folder: Folder) -> bool:
         """Return whether a folder whose path exists here is probably this repository's."""
-        if folder.repository == _BOOTSTRAP_SOURCE:
+        if folder.repository == BOOTSTRAP_SOURCE:
             return True
         if folder.path == "." and folder.repository not in self.repositories:
             return False

@@ -166,7 +166,8 @@ class Folder:
         listing: The files that count, unless it is built as a kustomization.
         override_files: See `Release`.
         element: See `Declaration`.
-        is_in_artifact: Whether `path` starts in what Flux has assembled from other folders.
+        is_in_artifact: Whether it is in what Flux has assembled from other folders.
+        copied_folders: Those folders, if they are known. `path` is then that of the original.
         is_certain: Whether building it gives what the deployer does.
     """
 
@@ -182,6 +183,7 @@ class Folder:
     override_files: tuple[str, ...] = ()
     element: str = ""
     is_in_artifact: bool = False
+    copied_folders: tuple[str, ...] = ()
     is_certain: bool = True
 
 

@@ -39,7 +39,10 @@ class References:
         self._folders: set[tuple[str, str, str, _Folder]] = set()
         # For one of the `DATA_KINDS`, a source and a namespace, the objects by their names.
         self._holders: dict[tuple[str, str, str], dict[str, Declaration]] = defaultdict(dict)
+        # The objects of a kind, by where they are defined.
+        self._neighbors: dict[tuple[str, str], list[Declaration]] = defaultdict(list)
         for item in items:
+            self._neighbors[item.qualified_kind, _place_of(item)].append(item)
             for deployed in self.as_deployed(item):
                 self._add(deployed)
 
@@ -60,6 +63,10 @@ class References:
         else:
             folders = _folders_to(item)
             self._folders.update((item.kind, item.namespace, item.name, each) for each in folders)
+
+    def beside(self, item: Declaration, qualified_kind: str) -> Sequence[Declaration]:
+        """Return the objects of a kind that are in the same target or plain folder as another."""
+        return self._neighbors.get((qualified_kind, _place_of(item)), ())
 
     def find_renamed(self, entry: object, release: Declaration) -> Declaration | None:
         """Return the object in a release's valuesFrom, if its kustomization has renamed that."""
