@@ -350,14 +350,14 @@ def test_file_of_another_folder_needs_a_deployer_without_the_load_restrictor(fil
     assert plan().code == code
 
 
-def test_hint_for_a_variable_without_a_deployer_names_the_kustomization():
+def test_hint_for_a_variable_without_a_deployer_names_its_file():
     write_files(
         {"apps/kustomization.yaml": "resources: [web.yaml]", "db.yaml": deployment(name="db")}
     )
     write_files({"apps/web.yaml": deployment("'${SIZE}'")})
 
-    assert "list apps/kustomization.yaml under" in only_finding(plan())["advice"]["explanation"]
-    assert plan("--exclude", "apps/kustomization.yaml").code == 0
+    assert "list apps/web.yaml under" in only_finding(plan())["advice"]["explanation"]
+    assert plan("--exclude", "apps/web.yaml").code == 0
 
 
 def test_unused_patch_without_containers_leaves_nothing_open():
