@@ -357,4 +357,5 @@ def _plan(
     if not options.has_locations:
         return plan
     report = inputs.sources(scan, plan, source_dir).add_locations(plan.report)
+    report = scan.record.with_hints_for_tests(report, options.fail_on)
     return evolve(plan, report=with_stored_names(report, directory))

@@ -77,6 +77,8 @@ class MissingInput(StrEnum):
     CHART_LOGINS = "chart-logins"
     RENDERED_RELEASES = "rendered-releases"
     RENDERED_MANIFESTS = "rendered-manifests"
+    HELMFILE_OUTPUT = "helmfile-output"
+    FLEET_OUTPUT = "fleet-output"
     RESERVATIONS = "reservations"
     RESERVED_CPUS = "reserved-cpus"
     ROOT_ACCESS = "root-access"

@@ -92,6 +92,7 @@ from memqos.repository.releases.model import Declaration, OutOfScopeError, Prove
 from memqos.repository.releases.secrets import has_plain_values, secret_text
 from memqos.repository.releases.template_patches import can_set_release, effective_part
 from memqos.repository.releases.variables import Value, Variables
+from memqos.repository.review.other_tools import read_release_file
 from memqos.triage.postmortem.report import explain_text
 from tests.support.cel_vectors import outcome
 from tests.support.expressions import INPUTS, random_case
@@ -245,6 +246,12 @@ def follow_artifacts(data: bytes) -> None:
         if original := original_of("prod", deployer, objects):
             for path in (original.path, *original.copied_folders):
                 assert {"", ".", ".."}.isdisjoint(path.split("/"))
+
+
+def read_other_tools(source: str) -> None:
+    """Read text as the file of each tool whose releases memqos only names."""
+    for name in ("helmfile.yaml", "fleet.yaml"):
+        read_release_file(name, source, "/repo", {"/repo/charts/shop"})
 
 
 def chart_with(template: str) -> ChartContents:
@@ -744,6 +751,15 @@ TARGETS = (
         ),
     ),
     Target("artifacts", follow_artifacts, files("tests/data/inputs/artifacts.yaml")),
+    Target(
+        "other-tools",
+        text(read_other_tools),
+        words(
+            "templates: {a: {chart: charts/shop}}\nreleases: [{inherit: [{template: a}]}]",
+            "releases:\n{{ if .A }}\n- chart: ./a\n  set: [{name: limits.memory}]\n{{ end }}",
+            "helm: {chart: a}\ntargetCustomizations: [{helm: {values: {limits: {memory: 1}}}}]",
+        ),
+    ),
     Target("releases", check_releases, files("tests/data/inputs/releases/*")),
     Target(
         "chart-dependencies",

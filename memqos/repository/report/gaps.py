@@ -18,6 +18,7 @@ from memqos.reporting.advice import Command, Step, fix
 from memqos.reporting.findings import Finding, Location
 from memqos.reporting.rules.manifests import NOT_CHECKED
 from memqos.repository.files.errors import check_output_hint, exclude_hint
+from memqos.repository.report.other_tools import ReleaseFile
 
 
 def unparsed_file(file: str, error: MemqosError | None) -> Finding:
@@ -165,6 +166,20 @@ def unapplied_values(
         "with them.",
         step=step,
         detail=Step(" ".join((introduction, *lines)), script=lines),
+    )
+
+
+def unapplied_release(file: ReleaseFile) -> Finding:
+    """Return the gap for the sizes that another tool gives to a chart of the repository."""
+    return _file_gap(
+        file.path,
+        "unapplied-values",
+        summary=f"the values of a {file.tool.name} release were not applied to its chart",
+        predicate="was not applied to its chart",
+        message="This file sets the memory of a chart in this repository, but memqos does not "
+        f"render the releases of {file.tool.name}.",
+        step=f"If you trust the repository, render them with '{file.tool.command}', "
+        f"{check_output_hint(file.path)}.",
     )
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import partial
 
 from attrs import evolve, frozen
@@ -11,17 +11,19 @@ from attrs import evolve, frozen
 from memqos.base._util import group_by
 from memqos.base.wording import counted, format_names, join_words
 from memqos.errors import redact_urls
+from memqos.reporting.advice import Advice, Step
 from memqos.reporting.findings import Finding, Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 from memqos.reporting.report import Report
 from memqos.repository.files.environments import seems_to_be_environment
 from memqos.repository.files.errors import Cause, check_output_hint, exclude_hint, respell_hints
 from memqos.repository.files.omissions import list_paths
-from memqos.repository.files.paths import Paths
+from memqos.repository.files.paths import Paths, parents_of
 from memqos.repository.problems import Identity, Problem
 from memqos.repository.releases.model import Declaration
 from memqos.repository.report.coverage import RELEASE, Coverage, count_coverage
 from memqos.repository.report.explanations import Case, as_finding, as_note
+from memqos.repository.report.other_tools import ReleaseFile, report_release_files
 from memqos.repository.search.inventory import ScanOptions, Skipped, SkipReason
 
 
@@ -60,6 +62,8 @@ class ScanRecord:
         gaps: The findings about files that can affect memory, but were not checked.
         details: The notes about how the targets were rendered.
         hidden_releases: The result of `count_hidden_releases`.
+        release_files: The files of the tools whose releases memqos does not render.
+        test_folders: The result of `undeployed_test_folders`.
     """
 
     options: ScanOptions
@@ -70,6 +74,8 @@ class ScanRecord:
     gaps: Sequence[Finding]
     details: Sequence[Note]
     hidden_releases: int
+    release_files: Sequence[ReleaseFile]
+    test_folders: Collection[str]
 
     @property
     def report(self) -> Report:
@@ -93,18 +99,14 @@ class ScanRecord:
             report += Report(findings=self.gaps)
         in_releases = (item for item in self.problems if item.release and not item.is_scope)
         report += Report(findings=self._findings(in_releases))
-        return self.with_usable_hints(report) + self._scope()
+        scope = self._scope() + report_release_files(self.release_files)
+        return self.with_usable_hints(report) + scope
 
     def with_usable_hints(self, report: Report) -> Report:
         """Spell the settings file and each path to exclude, for a run from a subfolder."""
-        directory = self.options.settings_directory
-        if directory == ".":
+        if self.options.settings_directory == ".":
             return report
-        respell = partial(
-            respell_hints,
-            respell=partial(self.paths.relative, start=directory),
-            settings_file=f"{directory}/.memqos.yaml",
-        )
+        respell = self._respell_hints
         return evolve(
             report.with_advice(
                 lambda item: evolve(item.advice, explanation=respell(item.advice.explanation))
@@ -112,6 +114,33 @@ class ScanRecord:
             notes=(evolve(item, message=respell(item.message)) for item in report.notes),
             unchecked=(evolve(item, message=respell(item.message)) for item in report.unchecked),
         )
+
+    def with_hints_for_tests(self, report: Report, fail_on: Collection[str]) -> Report:
+        """Offer to exclude each of the `test_folders` in which a file fails."""
+        if not self.test_folders:
+            return report
+        locations = {finding.location for finding in report.failures(fail_on)}
+
+        def advise(finding: Finding) -> Advice:
+            location = finding.location
+            if location is None or location not in locations or finding.advice.alternative:
+                return finding.advice
+            parents = parents_of(self.paths.real(location.file))
+            folders = [parent for parent in parents if parent in self.test_folders]
+            if not folders:
+                return finding.advice
+            outermost = self.paths.relative(folders[-1])
+            hint = f"If this is a test that you do not deploy, {exclude_hint(outermost)} instead."
+            return evolve(finding.advice, alternative=Step(self._respell_hints(hint)))
+
+        return report.with_advice(advise)
+
+    def _respell_hints(self, text: str) -> str:
+        directory = self.options.settings_directory
+        if directory == ".":
+            return text
+        respell = partial(self.paths.relative, start=directory)
+        return respell_hints(text, respell, f"{directory}/.memqos.yaml")
 
     @property
     def failures(self) -> list[Problem]:
@@ -134,7 +163,8 @@ class ScanRecord:
     @property
     def coverage(self) -> list[Coverage]:
         """How many of the releases, charts, kustomizations and templates were rendered."""
-        return count_coverage(self.rendered, self.problems, self.hidden_releases)
+        of_other_tools = sum(file.release_count for file in self.release_files)
+        return count_coverage(self.rendered, self.problems, self.hidden_releases + of_other_tools)
 
     @property
     def shortfall(self) -> Note | None:

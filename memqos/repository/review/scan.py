@@ -26,12 +26,15 @@ from memqos.repository.output.unknown_values import without_installed_sizes
 from memqos.repository.problems import Problem
 from memqos.repository.releases.model import WrittenError
 from memqos.repository.report.coverage import count_hidden_releases
+from memqos.repository.report.gaps import unapplied_release
 from memqos.repository.report.record import ScanRecord
 from memqos.repository.review.chart_conventions import as_read_by_charts
 from memqos.repository.review.clusters import distinct_problems, equal_targets
 from memqos.repository.review.destinations import Destinations, with_distant_sources
 from memqos.repository.review.exclusions import problems_with_exclusions
+from memqos.repository.review.other_tools import find_release_files
 from memqos.repository.review.post_renderers import without_post_rendered_sizes
+from memqos.repository.review.sample_folders import undeployed_test_folders
 from memqos.repository.review.shared_policies import with_shared_policies
 from memqos.repository.review.sources import (
     SourceContents,
@@ -100,6 +103,7 @@ def review(state: Rendering, checks: Checks, facts: Facts) -> Scan:
     problems += patched_namespaces(state)
     problems = for_each(partial(_with_line, facts), distinct_problems(problems))
     unapplied = unapplied_edits(state, facts)
+    release_files = find_release_files(state, facts)
     rendered = _rendered_manifests(state, facts)
     leftovers, unparsed = review_leftovers(checks.sources.leftovers, state)
 
@@ -118,6 +122,9 @@ def review(state: Rendering, checks: Checks, facts: Facts) -> Scan:
 
     skipped = [*inventory.skipped, *included_parts(state), *loaded_templates, *leftovers]
     gaps = [*inventory.gaps, *checks.gaps, *unparsed]
+    with_gap = {gap.pod for gap in gaps}  # A template that has sizes is already open.
+    sized = (file for file in release_files if file.sizes_local_chart)
+    gaps += (unapplied_release(file) for file in sized if file.path not in with_gap)
     if not inventory.options.must_render:  # Such a check is only about the pods, which are known.
         gaps += unread_values
     record = ScanRecord(
@@ -129,6 +136,8 @@ def review(state: Rendering, checks: Checks, facts: Facts) -> Scan:
         gaps=gaps,
         details=[*checks.details, *_missing_folders(state)],
         hidden_releases=count_hidden_releases(state, facts),
+        release_files=release_files,
+        test_folders=undeployed_test_folders(state),
     )
     return Scan(
         inventory=inventory,

@@ -37,6 +37,7 @@ from memqos.repository.files.paths import parents_of
 from memqos.repository.output.outcome import ToolOutput, documents_of
 from memqos.repository.releases.declarations import may_declare_release
 from memqos.repository.report.gaps import ChartEntry, unapplied_values
+from memqos.repository.review.other_tools import find_release_files
 from memqos.repository.search.file_roles import is_kustomization_file
 from memqos.repository.state import Rendering
 from memqos.repository.targets import Target, found_target
@@ -71,6 +72,8 @@ class UnappliedValues:
         self._places = self._by_place(self._charts)
 
         self._blocks = dict(self._unused(state)) if self._charts else {}
+        for release_file in find_release_files(state, facts):
+            self._blocks.pop(release_file.path, None)  # It has values, but is no values file.
         files = [File(file, state.inventory.files[file]) for file in self._blocks]
         unrendered = [
             item for item in state.charts.values() if item.directory not in self._outputs
