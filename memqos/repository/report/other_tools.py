@@ -20,7 +20,7 @@ class Tool(NamedTuple):
     command: str  # prints the manifests of its releases
 
 
-HELMFILE = Tool("Helmfile", MissingInput.HELMFILE_OUTPUT, "helmfile template")
+HELMFILE = Tool("Helmfile", MissingInput.HELMFILE_OUTPUT, "helmfile --file FILE template")
 FLEET = Tool("Fleet", MissingInput.FLEET_OUTPUT, "helm template NAME CHART --values FILE")
 
 

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
-from memqos.formats.fields import lookup, strings_in
+from memqos.formats.fields import lookup
 from memqos.manifests.amounts import find_resources
 from memqos.repository.files.facts import Facts, File, text_of
 from memqos.repository.files.paths import is_inside
@@ -34,8 +34,9 @@ _RELEASES = re.compile(r"(?m)^releases:.*((?:\n(?!\w).*)*)")
 _LIST_ITEM = re.compile(r"(?m)^ *- ")
 # Captures "./web" in "  - chart: './web'".
 _CHART_LINE = re.compile(r"""(?m)^[ -]*chart: *["']?([^\s"']+)""")
-# The name of a value to set, as in "db.resources.limits.memory".
-_SIZE_PARAMETER = re.compile(r"\b(?:requests|limits)\.memory\b")
+# The name of a value to set, as in "db.resources.limits.memory", or a size under another name, as
+# in "memoryRequest: 1Gi" and "name: memoryRequest, value: 1Gi".
+_SIZE_PARAMETER = re.compile(r"(?is)\b(?:requests|limits)\.memory\b|memory.{1,40}\d[KMGT]i?\b")
 
 
 class _Release(NamedTuple):
@@ -134,7 +135,7 @@ def _is_local(chart: str | None, directory: str, charts: Collection[str]) -> boo
 def _states_size(settings: object) -> bool:
     if any(find_resources(settings, lambda _path: None, "")):
         return True
-    return any(map(_SIZE_PARAMETER.search, strings_in(settings)))
+    return _SIZE_PARAMETER.search(str(settings)) is not None
 
 
 def _parse(path: str, text: str) -> list[object] | None:

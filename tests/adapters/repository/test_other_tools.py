@@ -66,6 +66,7 @@ def test_release_is_scope_unless_it_resizes_a_local_chart(file: str, text: str) 
     [
         ("helmfile.yaml", f"releases: [{{chart: ./charts/shop, values: [{SIZE}]}}]"),
         ("helmfile.yaml", f"releases: [{{chart: charts/shop, set: {PARAMETER}}}]"),
+        ("helmfile.yaml", "releases: [{chart: charts/shop, values: [{memoryRequest: 1Gi}]}]"),
         (
             "helmfile.yaml",
             (
