@@ -17,6 +17,7 @@ from itertools import compress
 from attrs import evolve
 
 from memqos.base._util import group_by
+from memqos.formats.fields import text_at
 from memqos.manifests.gitops import FLUX_KUSTOMIZATION
 from memqos.repository.choose.bare import round_of, waiting_overlays
 from memqos.repository.choose.history import History, Round
@@ -81,7 +82,8 @@ def loads_any_file(found: Rendering, facts: Facts) -> bool:
     for item in found.declarations:
         if item.qualified_kind == FLUX_KUSTOMIZATION:
             return True
-        if item.name == "argocd-cm" and _NO_RESTRICTOR.search(str(item.body.get("data"))):
+        options = text_at(item.body, "data", "kustomize.buildOptions")
+        if item.name == "argocd-cm" and "LoadRestrictionsNone" in options:
             return True
     flux_group = FLUX_KUSTOMIZATION.partition(".")[2]
     texts = _texts(found.inventory.kustomizations.values(), facts).values()

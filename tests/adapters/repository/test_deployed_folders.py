@@ -324,7 +324,7 @@ def test_edits_read_nothing_outside_the_repository(edits):
 
 
 NO_RESTRICTOR = "kustomize.buildOptions: --enable-helm --load-restrictor LoadRestrictionsNone"
-ARGO_SETTINGS = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: argocd-cm}\ndata:\n  a: b\n"
+ARGO_SETTINGS = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: argocd-cm}\ndata:\n  a: '#b'\n"
 PATCHED_ARGO = {
     "argo/kustomization.yaml": "resources: [https://a.invalid/a.yaml]\npatches: [{path: cm.yaml}]"
 }
