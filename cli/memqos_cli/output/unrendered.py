@@ -27,15 +27,16 @@ def group_unrendered(
     So does a mistake in a deployer, because only its line or its diagnosis says what to correct.
     """
     shown = []
-    causes: dict[tuple[str, bool, bool, str], list[Finding]] = {}
+    causes: dict[tuple[str, bool, tuple[str, ...], str], list[Finding]] = {}
     for finding in findings:
         if finding.rule is NOT_RENDERED and finding.evidence["reason"] not in _OWN_MISTAKES:
             is_separate = finding.matches(fail_on) and finding.evidence["reason"] in _TOOL_ERRORS
             # The command for the first target must have the options that the others need.
             commands = (step.command for step in finding.advice.steps if step.command)
-            needs_helm = any("--enable-helm" in command.argv for command in commands)
+            words = (word for command in commands for word in command.argv)
+            options = tuple(word for word in words if word.startswith("--enable-"))
             subject = finding.subject if is_separate else ""
-            key = finding.message, finding.is_open, needs_helm, subject
+            key = finding.message, finding.is_open, options, subject
             causes.setdefault(key, []).append(finding)
         else:
             shown.append(finding)

@@ -21,6 +21,7 @@ class Cause(StrEnum):
     REMOTE = "remote-base"
     HELM_CHARTS = "helm-charts"
     OUTSIDE_FILE = "outside-file"
+    PLUGIN = "plugin"
     COMPUTED_PLUGIN = "computed-plugin"
     DEPENDENCY = "missing-dependency"
     DEPENDENCY_VERSION = "dependency-version"
@@ -99,6 +100,8 @@ def classify_rejection(tool: str, reason: str) -> RenderError:
         cause = Cause.DEPENDENCY if MISSING_DEPENDENCY in reason else Cause.HELM
     elif "is not in or below" in reason:
         cause = Cause.OUTSIDE_FILE
+    elif "external plugins disabled" in reason:
+        cause = Cause.PLUGIN
     elif "must specify --enable-helm" in reason:
         cause = Cause.HELM_CHARTS
     else:

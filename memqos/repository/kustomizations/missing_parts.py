@@ -7,7 +7,7 @@ can change the local objects, and so can any other plugin.
 
 from __future__ import annotations
 
-import json
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
@@ -18,6 +18,12 @@ from memqos.repository.kustomizations.fields import is_remote, key_in
 
 
 _GENERATED_KINDS = {"configmapgenerator": "ConfigMap", "secretgenerator": "Secret"}
+# The path of a size, or of a field that can hold one: "spec.containers.[name=a].resources.limits",
+# "spec.values.memoryLimit" or "spec.template.spec.containers.0".
+_PATH_OF_SIZE = re.compile(
+    r"(?i)memory|(?:^|\.)(?:spec|template|values|resources|requests|limits)$"
+    r"|containers(?:\.[^.]*|\.\[[^]]*\])?$"
+)
 
 
 @frozen
@@ -29,12 +35,14 @@ class MissingPart:
         kind: The kind of its object, or an empty string if it can have any objects.
         name: The name of that object, without any prefix or suffix.
         key: The key that the object lacks, or an empty string if that can be any.
+        overrides: Whether it is a Secret of KSOPS that changes one of the same name in a base.
     """
 
     url: str
     kind: str = ""
     name: str = ""
     key: str = ""
+    overrides: bool = False
 
     @property
     def has_any_objects(self) -> bool:
@@ -115,14 +123,20 @@ def ksops_secrets(
     if not all(lookup(item, "kind") == "Secret" and not lookup(item, "items") for item in objects):
         return None
     generated = [item for config in configs for item in list_at(config, "secretFrom")]
-    names = (text_at(item, "metadata", "name") for item in (*objects, *generated))
-    return [MissingPart("", "Secret", name) for name in names]
+    return list(map(_secret_of, (*objects, *generated)))
+
+
+def _secret_of(secret: object) -> MissingPart:
+    behavior = lookup(secret, "metadata", "annotations", "kustomize.config.k8s.io/behavior")
+    name = text_at(secret, "metadata", "name")
+    return MissingPart("", "Secret", name, overrides=behavior not in (None, "create"))
 
 
 def may_replace_size(replacements: Iterable[object]) -> bool:
     """Return whether one of some replacements can write a request or limit."""
-    targets = json.dumps([list_at(item, key_in(item, "targets")) for item in replacements])
-    return "resources" in targets or "memory" in targets
+    targets = (each for item in replacements for each in list_at(item, key_in(item, "targets")))
+    paths = (path for each in targets for path in list_at(each, key_in(each, "fieldPaths")))
+    return any(_PATH_OF_SIZE.search(str(path)) for path in paths)
 
 
 def remote_urls(parts: Iterable[MissingPart]) -> Iterator[str]:

@@ -52,11 +52,12 @@ class UnmatchedPatch(NamedTuple):
             if len(users) != 1:
                 return False
             (owner,) = users
-        kind, name = self.identifier.partition(".")[0], self.identifier.partition("/")[2]
+        kind = self.identifier.partition(".")[0]
+        name = self.identifier.partition("/")[2].rpartition(".")[0]
         if kind == "CustomResourceDefinition" and owner.needs_helm:
             return True  # memqos takes those out of the output of Helm.
         return not lacking_charts.isdisjoint(owner.inputs.originals) or any(
-            part.has_any_objects or (not part.url and part.is_in(kind, name))
+            part.has_any_objects or (not part.url and (part.kind, part.name) == (kind, name))
             for part in owner.inputs.missing_parts
         )
 

@@ -280,6 +280,9 @@ def _command(target: Target, problem: Problem, kube_version: str | None) -> Comm
         return Command(("helm", "template", directory, *values, *version, *apis))
     # These options lift restrictions of Kustomize, so memqos suggests them, but never passes them.
     options = ["--enable-helm"] if source.needs_helm else []
+    has_ksops = any(not part.url for part in source.inputs.missing_parts)
+    if has_ksops or problem.cause is Cause.PLUGIN:
+        options += ["--enable-alpha-plugins", "--enable-exec"]
     if problem.cause is Cause.OUTSIDE_FILE or (target.loads_any_file and _loads_distant(source)):
         options.append("--load-restrictor=LoadRestrictionsNone")
     return Command(("kustomize", "build", *options, directory))

@@ -78,6 +78,9 @@ def find_holder(
     if kind == "Secret":
         if holder is None or is_example(holder, item, references):
             return None
+        parts = holder.provenance.missing_parts
+        if any(part.overrides and part.is_in(kind, holder.name) for part in parts):
+            return None
         return holder if _is_stated(entry, holder, facts) else None
     # Something in the cluster can fill an empty ConfigMap.
     has_data = holder is not None and bool(holder.body.get("data"))

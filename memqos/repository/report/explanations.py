@@ -78,9 +78,10 @@ class Case(NamedTuple):
         return "the error" if is_shown_now_or_never else "the error that -v shows"
 
     @property
-    def needs_helm(self) -> bool:
-        """Whether the command lets Kustomize download charts."""
-        return self.problem.command is not None and "--enable-helm" in self.problem.command.argv
+    def needs_trust(self) -> bool:
+        """Whether the command lets Kustomize download charts or run plugins."""
+        argv = self.problem.command.argv if self.problem.command else ()
+        return any(argument.startswith("--enable-") for argument in argv)
 
     def fix_with_command(self, explanation: str) -> Advice:
         """Return advice that ends with the problem's command."""
@@ -156,7 +157,7 @@ def _correct_chart(case: Case) -> Advice:
 
 
 def _correct_kustomization(case: Case) -> Advice:
-    trust = "If you trust the kustomization, the" if case.needs_helm else "The"
+    trust = "If you trust the kustomization, the" if case.needs_trust else "The"
     return case.fix_with_command(f"Correct {case.the_error}. {trust} command below reproduces it.")
 
 
@@ -214,6 +215,9 @@ _EXPLANATIONS = {
     Cause.HELM_CHARTS: _Explanation(_build_yourself, "Kustomize would have to run Helm"),
     Cause.OUTSIDE_FILE: _Explanation(
         _build_yourself, "Kustomize refused a file in another directory", reason=Cause.KUSTOMIZE
+    ),
+    Cause.PLUGIN: _Explanation(
+        _build_yourself, "Kustomize would have to run a plugin", reason=Cause.KUSTOMIZE
     ),
     Cause.COMPUTED_PLUGIN: _Explanation(
         _build_yourself, "another kustomization computes a transformer or generator"
@@ -392,5 +396,5 @@ def _details(case: Case) -> str:
         return f"{_EXPLANATIONS[problem.cause].because} ({names}). {_dependency_step(case)}"
     if case.verbose or not _tool_message(problem):
         return str(error)
-    run = "if you trust the kustomization, run" if case.needs_helm else "run"
+    run = "if you trust the kustomization, run" if case.needs_trust else "run"
     return f"{_diagnosis(case)}. Pass -v to see the error (or {run}: {problem.command})"

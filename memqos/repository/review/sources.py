@@ -17,6 +17,7 @@ from memqos.errors import MemqosError
 from memqos.formats.documents import Document
 from memqos.manifests.amounts import ResourcesBlock, Sizes
 from memqos.reporting.findings import Finding
+from memqos.repository.files.errors import Cause
 from memqos.repository.files.facts import File
 from memqos.repository.files.paths import is_below
 from memqos.repository.kustomizations.model import Kustomization
@@ -82,8 +83,12 @@ def without_patched_amounts(
     patched = (item for item in state.manifests if item.edits.patches or item.edits.components)
     files = {file for item in patched if item.deployment for file in item.manifest_files}
     for outcome in state.outcomes:
-        if outcome.problems:  # Its output can lack an object.
+        source = outcome.target.source
+        causes = {problem.cause for problem in outcome.problems}
+        if causes - {Cause.LEFT_OUT}:  # Its output can lack an object.
             files.difference_update(outcome.target.manifest_files)
+        elif causes and isinstance(source, Kustomization):  # A patch can be for a remote object.
+            files -= {real(patch.location.file) for patch in source.inputs.patches.values()}
     if not files:
         return tuple(blocks)
 

@@ -17,6 +17,7 @@ pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers
 
 URL = "https://files.example.invalid/install.yaml?token=made-up-word"
 COMPONENT = {"apiVersion": "kustomize.config.k8s.io/v1alpha1", "kind": "Component"}
+REPLACER = {"apiVersion": "builtin", "kind": "ReplacementTransformer", "metadata": {"name": "a"}}
 KSOPS = {"apiVersion": "viaduct.ai/v1", "kind": "ksops", "metadata": {"name": "a"}}
 
 
@@ -124,7 +125,13 @@ def replacing(path):
         ({"transformers": ["../plugins"]}, True),
         ({"replicas": [{"name": "operator", "count": 2}]}, True),
         ({"replacements": replacing("spec.template.spec.containers.0.resources")}, True),
+        ({"replacements": replacing("spec.template.spec.containers.[name=a.b]")}, True),
+        (
+            {"transformers": [to_yaml(REPLACER | {"replacements": replacing("spec.a.memory")})]},
+            True,
+        ),
         ({"replacements": replacing("metadata.labels.a")}, False),
+        ({"replacements": replacing("spec.resources.requests.storage")}, False),
         ({"configMapGenerator": [{"name": "a", "files": [URL], "envs": [URL]}]}, False),
     ],
 )
@@ -139,7 +146,7 @@ def test_part_that_can_change_an_object_leaves_the_result_open(fields, is_open):
     ("content", "patched", "expected"),
     [
         (secret("token"), "token", {}),
-        (secret("token"), "other", {"app": "kustomize-error"}),
+        (secret("token"), "token-typo", {"app": "kustomize-error"}),
         (secret("token") | {"kind": "ENC[a]"}, "token", {"app": "kustomize-error"}),
     ],
 )
@@ -152,6 +159,64 @@ def test_only_the_secrets_of_ksops_are_left_out(content, patched, expected):
     result = plan()
 
     assert (unrendered(result), remote_parts(result)) == (expected, [])
+
+
+@pytest.mark.parametrize(("behavior", "has_values"), [("replace", False), ("create", True)])
+def test_secret_that_ksops_replaces_gives_a_release_no_values(behavior, has_values):
+    release = helm_release("db", valuesFrom=[{"kind": "Secret", "name": "sizes"}])
+    write_files(chart_at("charts/shop") | {"base/release.yaml": to_yaml(release)})
+    write_files({"base/values.yaml": to_yaml(limit("300Mi"))})
+    kustomize("base", resources=["release.yaml"], secretGenerator=generated("values.yaml"))
+    encrypted = secret("sizes")
+    encrypted["metadata"]["annotations"] = {"kustomize.config.k8s.io/behavior": behavior}
+    write_files({"app/sizes.enc.yaml": to_yaml(encrypted)})
+    write_files({"app/ksops.yaml": to_yaml(KSOPS | {"files": ["sizes.enc.yaml"]})})
+    kustomize("app", resources=["../base", "web.yaml"], generators=["ksops.yaml"])
+
+    result = plan()
+
+    assert (result.code, limits(result).get("db") == 300) == (0, has_values)
+
+
+def test_command_for_a_folder_with_a_plugin_enables_it():
+    write_files({"app/plugin.yaml": to_yaml(KSOPS | {"kind": "Other"})})
+    kustomize("app", resources=["web.yaml"], generators=["plugin.yaml"])
+
+    (finding,) = plan().json["findings"]
+
+    command = "kustomize build --enable-alpha-plugins --enable-exec app"
+    assert (finding["evidence"]["reason"], finding["advice"]["command"]) == (
+        "kustomize-error",
+        command,
+    )
+
+
+def test_replacement_can_read_a_size_from_a_remote_key():
+    generator = [{"name": "sizes", "envs": [URL]}]
+    replacements = replacing("spec.template.spec.containers.0.resources.limits.memory")
+    kustomize(
+        "app", resources=["web.yaml"], configMapGenerator=generator, replacements=replacements
+    )
+
+    assert unrendered(plan()) == {"app": "remote-base"}
+
+
+def test_file_that_looks_remote_is_not_left_out():
+    write_files({"app/git::web.yaml": deployment(name="db")})
+    kustomize("app", resources=["web.yaml", "git::web.yaml"])
+
+    assert unrendered(plan()) == {"app": "remote-base"}
+
+
+def test_size_that_a_deployer_corrects_does_not_fail_beside_a_remote_resource():
+    write_files({"app/web.yaml": deployment("512m")})
+    kustomize("app", resources=[URL, "web.yaml"])
+    deployer = flux_folder("app", patches=[{"patch": patch("web", "300Mi")}])
+    write_files({"flux.yaml": to_yaml(deployer)})
+
+    result = plan()
+
+    assert (result.code, limits(result)) == (0, {"web": 300})
 
 
 def generated(*files):
