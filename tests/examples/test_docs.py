@@ -38,6 +38,7 @@ OTHER_OPTIONS = {
     *("--enforce-node-allocatable", "--kube-reserved-cgroup", "--system-reserved-cgroup"),
     *("--kubelet-cgroups", "--runtime-cgroups", "--kubelet-arg"),
     *("--maxPods", "--containerd"),  # Examples of flags that kubelet rejects.
+    "--memory",  # An option of a benchmark.
 }
 #: Blocks that this module, test_library.py and test_expressions.py find by their language.
 TESTED_LANGUAGES = ("console", "python", "cel", "trigger", "ranking")
