@@ -63,12 +63,19 @@ class ManifestOptions:
 
     def read(self, *, lines: bool, output: Output) -> Scan:
         """Read and render the manifests for a check in which every target must render."""
-        found = self.search(self.names, output, lines=lines)
+        found = self.search(self.names, output, lines=lines, must_render=True)
         require_used(found.inventory.named, found.plain, config_files())
         return render_repository(found, ProgressBar())
 
-    def search(self, paths: Sequence[str], output: Output, *, lines: bool = False) -> Found:
-        """Search the paths for such a check, but render nothing yet."""
+    def search(
+        self,
+        paths: Sequence[str],
+        output: Output,
+        *,
+        lines: bool = False,
+        must_render: bool = False,
+    ) -> Found:
+        """Search the paths, but render nothing yet."""
         settings = read_settings()
         options = ScanOptions(
             read=ReadOptions(lines=lines),
@@ -80,7 +87,7 @@ class ManifestOptions:
             settings_files=[settings.file],
             settings_directory=settings.directory,
             verbose=output.verbose,
-            must_render=True,
+            must_render=must_render,
             isolated=is_isolated(),
         )
         return read_repository(paths, options, ProgressBar())

@@ -4,7 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.chart_servers import ALLOW_LOOPBACK, STORE, ChartSite, download, packed_chart
+from tests.support.chart_servers import (
+    ALLOW_LOOPBACK,
+    STORE,
+    ChartSite,
+    download,
+    helm_release,
+    packed_chart,
+)
 from tests.support.program import memqos
 from tests.support.repositories import CHART, deployment, limits, plan, wrapper_chart, write_files
 from tests.support.snippets import run_shell
@@ -34,6 +41,15 @@ def checked_limits() -> list[int | None]:
     assert result.code == 0
     assert files_outside_the_store() == before
     return list(limits(result).values())
+
+
+def test_release_beside_a_remote_base_is_downloaded_and_checked(url: str) -> None:
+    resources = f"resources: [cache.yaml, '{url}/repo//base?ref=v1']"
+    write_files(
+        {"app/kustomization.yaml": resources, "app/cache.yaml": helm_release("cache", url)}
+    )
+
+    assert checked_limits() == [100]
 
 
 def assert_nothing_private_is_used(site: ChartSite) -> None:
