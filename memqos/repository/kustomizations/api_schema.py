@@ -1,7 +1,8 @@
 """Decide whether Kustomize can do without the schema of the Kubernetes API.
 
 It parses that for any merge patch, which is most of its run time. The schema only says by which
-key to merge the lists of built-in kinds, so a patch of Flux's own kinds has no use for it.
+key to merge the lists of built-in kinds, so a patch of Flux's own kinds has no use for it. The
+exception is a release's values, which can hold a whole object of a built-in kind.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ def _is_for_flux(entry: object, patches: Mapping[str, Sequence[object]]) -> bool
     if not isinstance(entry, dict) or not entry.keys() <= _ENTRY_KEYS:
         return False
     documents = patches.get(text_at(entry, "patch") or text_at(entry, "path"))
-    if documents is None or any(map(_may_change_kind, documents)):
+    if documents is None or any(map(_may_reach_other_kind, documents)):
         return False
     if entry.get("target") is None:
         return all(lookup(document, "kind") in _FLUX_KINDS for document in documents)
@@ -49,7 +50,14 @@ def _is_for_flux(entry: object, patches: Mapping[str, Sequence[object]]) -> bool
     return bool(kinds) and all(kind in _FLUX_KINDS for kind in kinds)
 
 
-def _may_change_kind(patch: object) -> bool:
-    """Return whether a JSON patch can do that. A later target would still match the old kind."""
-    operations = patch if isinstance(patch, list) else ()
-    return not all(text_at(item, "path").startswith(("/spec", "/metadata")) for item in operations)
+def _may_reach_other_kind(patch: object) -> bool:
+    """Return whether a patch merges a list of values, or changes a kind that a target matches."""
+    if isinstance(patch, list):
+        return not all(text_at(item, "path").startswith(("/spec", "/metadata")) for item in patch)
+    return _has_list(lookup(patch, "spec", "values"))
+
+
+def _has_list(data: object) -> bool:
+    return isinstance(data, list) or (
+        isinstance(data, dict) and any(map(_has_list, data.values()))
+    )

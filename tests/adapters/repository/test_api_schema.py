@@ -16,8 +16,12 @@ ROLE = {
     "kind": "ClusterRole",
     "metadata": {"name": "a"},
 }
-RELEASE = helm_release(values={"containers": [{"name": "a", "image": "a"}]})
-FOR_RELEASE = {"patch": to_yaml(helm_release(values={"containers": [{"name": "b"}]}))}
+POD = {"apiVersion": "v1", "kind": "Pod", "spec": {"containers": [{"name": "a", "image": "a"}]}}
+RELEASE = helm_release(values={"pod": POD})
+FOR_RELEASE = {"patch": to_yaml(helm_release(values={"pod": {"spec": {"hostname": "b"}}}))}
+FOR_LIST = {
+    "patch": to_yaml(helm_release(values={"pod": {"spec": {"containers": [{"name": "a"}]}}}))
+}
 FOR_DEPLOYMENT = {"patch": deployment(None).replace("name: app", "name: sidecar")}
 
 
@@ -29,6 +33,7 @@ FOR_DEPLOYMENT = {"patch": deployment(None).replace("name: app", "name: sidecar"
         ([], [FOR_RELEASE | {"target": {"kind": "HelmRelease"}}], True),
         ([FOR_RELEASE], [FOR_DEPLOYMENT | {"target": {"kind": "Deployment"}}], False),
         ([FOR_DEPLOYMENT], [FOR_RELEASE], False),
+        ([FOR_LIST], [], False),
     ],
 )
 def test_schema_is_empty_only_if_that_changes_nothing(
