@@ -71,12 +71,14 @@ class ToolCache:
     def _output_of(
         self, run: ToolRun, directory: CacheDirectory, targets: Sequence[Target]
     ) -> bytes:
-        key = _key_of(run)
+        # Git can have started to ignore a file since its output was stored.
+        is_ignored = any(map(self._has_ignored_file, run.inputs))
+        key = None if is_ignored else _key_of(run)
         if key and (output := directory.read(key)) is not None:
             return output
         # This comes first, because a tool can leave files in its home directory.
         try:
-            is_private = any(map(self._has_private_file, run.inputs))
+            is_private = is_ignored or any(files.has_secret for files in run.inputs)
             is_helm = os.path.basename(run.argv[0]) == "helm"
             is_repeatable = not (is_helm and any(files.reads_clock for files in run.inputs))
         except OSError, MemqosError:
@@ -97,10 +99,9 @@ class ToolCache:
             return True
         return any(map(self._is_private_file, target.sources))
 
-    def _has_private_file(self, files: ToolFiles) -> bool:
+    def _has_ignored_file(self, files: ToolFiles) -> bool:
         workspace = files.workspace
-        is_ignored = (self._may_be_ignored(real, workspace.root) for real in workspace.originals)
-        return any(is_ignored) or files.has_secret
+        return any(self._may_be_ignored(real, workspace.root) for real in workspace.originals)
 
     def _check_file(self, name: str) -> bool:
         """Return whether one of `Target.sources` is a private file, or a pipe."""

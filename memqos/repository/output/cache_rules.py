@@ -12,7 +12,7 @@ from memqos.formats.fields import is_ciphertext, lookup, strings_in
 
 # These two select the documents to parse. They match `kind: Secret` and `data:`, also as JSON in
 # a string. The first alone would match each reference to a Secret.
-_SECRET_KIND = re.compile(rb"kind\W{1,8}Secret\b")
+_SECRET_KIND = re.compile(rb"\bSecret\b")
 _SECRET_FIELD = re.compile(rb"(?:stringData|(?<!meta)data|target)\W{0,8}:")
 _GENERATOR = "secretgenerator"
 # A patch in a string can have values in a string, which can have a manifest in a string.

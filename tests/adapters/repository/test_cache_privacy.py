@@ -167,6 +167,17 @@ def test_encrypted_secret_and_committed_file_are_stored(tool_cache):
     assert (tool_cache.plan().code, tool_cache.runs) == (0, [])
 
 
+def test_file_that_git_starts_to_ignore_is_not_stored_again(tool_cache):
+    write_files(CHART | folder("app", RELEASE))
+    tool_cache.plan()
+    before = tool_cache.entries
+    write_files({".gitignore": "all.yaml", "charts/shop/values.yaml": "other: 1"})
+
+    tool_cache.plan()
+
+    assert tool_cache.entries == before
+
+
 def test_file_that_a_submodule_ignores_is_not_stored(tool_cache):
     write_files({"kustomization.yaml": "resources: [sub/local.yaml]", "sub/.gitignore": "local.*"})
     write_files({"sub/local.yaml": deployment()})

@@ -14,6 +14,7 @@ SECRET = "kind: Secret\nstringData: {a: b}\n"
     ("text", "expected"),
     [
         (SECRET, True),
+        ("kind:            !!str Secret\ndata: {a: Yg==}", True),
         (f"kind: Pod\n---\n{SECRET}---\n", True),
         ('{"data":{"a":"Yg=="},"kind":"Secret"}', True),
         ("kind: Secret\ndata: {a: 'ENC[b]', pin: 1234}", True),
