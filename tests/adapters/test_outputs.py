@@ -143,6 +143,7 @@ def test_only_audited_modules_write_files() -> None:
         "save.py",  # fills a snapshot directory that only memqos can write to
         "kill.py",  # cgroup.kill
         "run.py",  # /dev/null in place of a closed output
+        "cache_directory.py",  # a private directory, and then a rename
         "chart_download.py",  # a private temporary directory
         "chart_store.py",  # a private temporary directory, and then a rename
         "scratch.py",  # the lock of a private temporary directory

@@ -136,12 +136,10 @@ def test_folders_overlays_releases_charts_and_subcharts_go_in_that_order(reposit
 
 
 @pytest.mark.parametrize(
-    ("fails", "must_render", "expected"),
-    [(False, False, [["prod"]]), (True, False, [["prod"], ["base"]]), (True, True, [["prod"]])],
+    ("fails", "expected"), [(False, [["prod"]]), (True, [["prod"], ["base"]])]
 )
-def test_base_takes_the_place_of_an_overlay_that_fails(fails, must_render, expected):
-    options = ScanOptions(must_render=must_render)
-    repository = _Repository(Inventory(options, ["."], Paths(ROOT), directories=[ROOT]))
+def test_base_takes_the_place_of_an_overlay_that_fails(fails, expected):
+    repository = _Repository(Inventory(ScanOptions(), ["."], Paths(ROOT), directories=[ROOT]))
     repository.add_overlay("base")
     repository.add_overlay("prod", base="base", fails=fails)
 
