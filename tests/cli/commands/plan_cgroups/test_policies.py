@@ -60,6 +60,23 @@ def test_quota_rejects_a_pod_in_its_scope_that_exceeds_it(quota, spec, expected)
     assert outcome() == expected
 
 
+@pytest.mark.parametrize(
+    ("kind", "version", "count", "expected"),
+    [
+        ("Deployment", "apps/v1", {"replicas": 2}, ACCEPTED),
+        ("Deployment", "apps/v1", {"replicas": 3}, REJECTED),
+        ("StatefulSet", "apps/v1", {"replicas": 3}, REJECTED),
+        ("Job", "batch/v1", {"parallelism": 3}, ACCEPTED),
+    ],
+)
+def test_quota_must_have_room_for_all_replicas(kind, version, count, expected):
+    spec = {"selector": {}, "template": {"spec": json.loads(pod())["spec"]}, **count}
+    write_files({"quota.yaml": manifest("ResourceQuota", {"hard": {"limits.memory": "5Gi"}})})
+    write_files({"web.yaml": manifest(kind, spec, version=version)})
+
+    assert outcome() == expected
+
+
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
 @pytest.mark.parametrize(
