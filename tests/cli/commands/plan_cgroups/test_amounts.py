@@ -479,6 +479,7 @@ def test_inputs_are_parsed_once(monkeypatch: pytest.MonkeyPatch) -> None:
 
     assert [file for _, file, _ in errors(plan())] == ["patch.yaml", "values.yaml"]
     assert sorted(name for name in sources if "kustomiz" not in name) == [
+        "patch",  # Its copy, which shows whether Kustomize needs the API schema.
         "patch.yaml",
         "values.yaml",
         "web.yaml",
