@@ -154,8 +154,10 @@ def test_omitted_input_is_ok_only_with_a_skipped_check(
         "preview-drops-the-passed-drop-ins",
         "preview-ignores-the-cpus-of-the-node",
         "second-configz-in-a-startup-check",
+        "talos-1-15-bad-resources",
         "talos-patch-appends-lists",
         "talos-patch-deletes-a-kubelet-section",
+        "talos-role-in-a-patch",
     ):
         return  # Without one of the files, the command checks another, valid configuration.
     if directory.name in ("events-alone-beside-dmesg", "moved-pod-hides-its-eviction"):

@@ -93,7 +93,11 @@ FUNCTIONS: dict[str, Callable[[Namespace], Any]] = {
 
 
 #: kubelet cannot load these cases' files. The library takes settings, and needs no whole file.
-UNLOADABLE_FILES = ("json-config-syntax", "missing-api-version-without-a-node")
+UNLOADABLE_FILES = (
+    "json-config-syntax",
+    "kind-patch-of-the-first-node",
+    "missing-api-version-without-a-node",
+)
 
 
 def can_take(command: str, options: Namespace, directory: Path) -> bool:
