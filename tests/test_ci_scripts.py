@@ -41,7 +41,7 @@ def test_full_starts_with_make_test_and_times_each_step(tmp_path: Path) -> None:
     assert (result.returncode, result.stderr) == (0, "")
     assert started[:3] == [".ci/run", "make test", "make lint"]
     assert set(started) < set(re.findall(r"^ *\d+ min \d\d s  (.*)", result.stdout, re.MULTILINE))
-    assert "ran in tools: test-cluster" in result.stdout
+    assert "ran in tools: test-tools" in result.stdout
     assert "ran in kubelets: test-guest" in result.stdout
 
 

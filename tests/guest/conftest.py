@@ -13,7 +13,6 @@ ESSENTIAL = {
     "test_audit.py",
     "test_kill.py",
     "test_real_kubelet.py",
-    "test_standalone_node.py",
 }
 #: The modules that wait for memory pressure or race with processes, and so need an idle machine.
 ALONE = {
