@@ -43,8 +43,8 @@ def remote_parts(result):
 
 
 @pytest.fixture(autouse=True)
-def local_workload(work_tree):  # noqa: ARG001 - it changes the directory
-    write_files({"app/web.yaml": deployment()})
+def local_workload(work_tree):
+    write_files({f"{work_tree}/app/web.yaml": deployment()})
 
 
 @pytest.mark.parametrize("field", ["patches", "patchesStrategicMerge"])
