@@ -104,7 +104,7 @@ def run_twice(command: Command) -> Runs:
     file = Path("apps/team-0/app-1.yaml")
     original = file.read_text()
     with TemporaryDirectory() as cache:
-        isolated = ("env", f"XDG_CACHE_HOME={cache}", f"MEMQOS_CACHE_DIR={cache}/memqos", *command)
+        isolated = ("env", "-u", "CI", f"XDG_CACHE_HOME={cache}", *command)
         first = measure(isolated).cpu_seconds
         file.write_text(original.replace("2Gi", "3Gi"))
         later = measure(isolated).cpu_seconds

@@ -34,7 +34,6 @@ def measure(command: Command) -> Usage:
     """Run a command and return what it used, child processes included."""
     environment = dict(os.environ)
     environment.pop("PYTHONDONTWRITEBYTECODE", None)  # an installed package has bytecode
-    environment.pop("MEMQOS_CACHE_DIR", None)
     environment["CI"] = "true"  # Otherwise, memqos would use the developer's cache.
     runner = (sys.executable, "-S", "-c", _RUNNER)
     output = subprocess.check_output([*runner, *command], env=environment)

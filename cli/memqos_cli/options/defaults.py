@@ -30,7 +30,7 @@ from memqos_cli.output.terminal import note
 
 _PLUGIN_PRESETS = ("config", "output", "source-dir", "talos-version")
 # The settings file has no such keys, because a pull request can change it.
-_ENVIRONMENT_PRESETS = ("cache-dir", "chart-dir")
+_ENVIRONMENT_PRESETS = ("chart-dir",)
 
 # The keys in click's `Context.meta` that `apply_settings` sets.
 _ISOLATED = "memqos.isolated"

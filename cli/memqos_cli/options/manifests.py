@@ -155,7 +155,7 @@ _PATH_OPTIONS = {
         type=click.Path(readable=False),
         metavar="DIR",
         help="Keep the output of Helm and Kustomize in this directory, which must be outside the "
-        "repository. Default: $MEMQOS_CACHE_DIR, else $XDG_CACHE_HOME/memqos unless $CI is set.",
+        "repository. Default: $XDG_CACHE_HOME/memqos unless $CI is set.",
     ),
     "no_cache": click.option("--no-cache", is_flag=True, help="Neither read nor write the cache."),
 }

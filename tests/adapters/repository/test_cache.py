@@ -205,12 +205,9 @@ def test_job_has_a_cache_only_if_it_names_one(value, tool_cache, monkeypatch):
 
     assert tool_cache.plan().code == 1
     assert tool_cache.plan("--cache-dir", str(tool_cache.directory)).code == 0
-    monkeypatch.setenv("MEMQOS_CACHE_DIR", str(tool_cache.directory))
-    assert tool_cache.plan().code == 0
 
 
-def test_library_caches_only_in_a_given_directory(tool_cache, monkeypatch):
-    monkeypatch.setenv("MEMQOS_CACHE_DIR", str(tool_cache.directory))
+def test_library_caches_only_in_a_given_directory(tool_cache):
     write_files(OVERLAY)
     expected = plan_repository(".").to_dict()
     assert not Path.home().exists()
