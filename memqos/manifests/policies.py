@@ -1,7 +1,6 @@
 """Read the LimitRanges and ResourceQuotas that restrict the size of a namespace's pods.
 
-Both are *policies*, and both are matched to workloads in the same way. A quota counts only as a
-maximum for each single workload, because manifests do not show what else runs in the namespace.
+Both are *policies*, and both are matched to workloads in the same way.
 """
 
 from __future__ import annotations

@@ -77,6 +77,58 @@ def test_quota_must_have_room_for_all_replicas(kind, version, count, expected):
     assert outcome() == expected
 
 
+def deployment(name, replicas, namespace="shop", kind="Deployment"):
+    spec = {"selector": {}, "template": {"spec": json.loads(pod())["spec"]}, "replicas": replicas}
+    return manifest(kind, spec, namespace, "apps/v1", name)
+
+
+def errors_by_workload():
+    result = plan(".")
+    findings = result.json["findings"]
+    return result.code, [item["pod"] for item in findings if item["severity"] == "error"]
+
+
+TWO_PODS_QUOTA = manifest("ResourceQuota", {"hard": {"limits.memory": "4Gi"}})
+B_FAILS = (1, ["Deployment/shop/b"])
+
+
+@pytest.mark.parametrize(
+    ("others", "expected"),
+    [
+        ([deployment("b", 1)], (0, [])),
+        ([deployment("b", 2), deployment("c", 1)], B_FAILS),
+        ([deployment("b", 1), deployment("c", 1)], (1, ["Deployment/shop/a"])),
+        ([deployment("b", 2, namespace="bank")], (0, [])),
+        ([deployment("a", 2)], (0, [])),
+        ([deployment("a-5d8f7c9b6d", 2, kind="ReplicaSet")], (0, [])),
+    ],
+    ids=["fit", "largest", "equal", "other-namespace", "defined-again", "replica-set"],
+)
+def test_workloads_in_the_file_of_a_quota_share_it(others, expected):
+    write_files({"all.yaml": "\n---\n".join([TWO_PODS_QUOTA, deployment("a", 1), *others])})
+
+    assert errors_by_workload() == expected
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+@pytest.mark.parametrize(
+    ("other_files", "expected"),
+    [
+        ({}, (0, [])),
+        ({"kustomization.yaml": "resources: [templates/quota.yaml, templates/ab.yaml]"}, B_FAILS),
+        ({"Chart.yaml": "{apiVersion: v2, name: shop, version: 1.0.0}"}, B_FAILS),
+    ],
+    ids=["plain", "kustomization", "chart"],
+)
+def test_separate_files_share_a_quota_only_if_they_are_rendered_together(other_files, expected):
+    workloads = f"{deployment('a', 1)}\n---\n{deployment('b', 2)}"
+    write_files({"templates/quota.yaml": TWO_PODS_QUOTA, "templates/ab.yaml": workloads})
+    write_files(other_files)
+
+    assert errors_by_workload() == expected
+
+
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
 @pytest.mark.parametrize(
