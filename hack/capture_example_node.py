@@ -12,8 +12,8 @@ from pathlib import Path
 import yaml
 
 from memqos.adapters.node.records import VERSION_RECORD
-from tests.support.guest import Guest, prepare_guest
-from tests.support.tools import conda_program
+from tests.support.guest.machine import Guest, prepare_guest
+from tests.support.tools.programs import conda_program
 
 
 ROOT = Path(__file__).parents[1]

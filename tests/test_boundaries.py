@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.snippets import snippet
+from tests.support.docs.snippets import snippet
 
 
 ROOT = Path(__file__).parents[1]

@@ -8,10 +8,10 @@ import pytest
 from attrs import evolve
 
 from memqos import __version__
-from tests.support.cases import CASES, Step, check_step, load_case
-from tests.support.golden import check_golden_file, transcript
-from tests.support.json_paths import value_at
-from tests.support.program import CommandResult
+from tests.support.commands.cases import CASES, Step, check_step, load_case
+from tests.support.commands.golden import check_golden_file, transcript
+from tests.support.commands.json_paths import value_at
+from tests.support.commands.program import CommandResult
 
 
 REPORT = {

@@ -44,7 +44,7 @@ def test_table(case): pass
 FAILING_MODULE = """\
 import subprocess
 import pytest
-from tests.support.guest import GuestError
+from tests.support.guest.machine import GuestError
 
 pytestmark = pytest.mark.{marker}
 
@@ -64,7 +64,7 @@ def test_third(node): pass
 def run_pytest(directory: Path, *options: str, ci: str = "") -> subprocess.CompletedProcess[str]:
     """Run the tests in a directory with no other plugin."""
     root = Path(__file__).parents[1]
-    plugin = "tests.support.ci_plugin"
+    plugin = "tests.support.plugins.ci_plugin"
     markers = "markers=cluster\nguest\nslow\nsource_build\nsweep"
     return subprocess.run(
         [sys.executable, "-m", "pytest", "-p", plugin, "-o", markers, *options],

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.screens import ROOT
+from tests.support.paths import ROOT
 
 
 # Prints its slot and its arguments, and fails if they contain $FAILING.

@@ -6,10 +6,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.support import guest as harness
-from tests.support.guest import Guest, GuestError, GuestResult
-from tests.support.guest_image import Image
-from tests.support.guest_node import GuestNode
+from tests.support.guest import machine as harness
+from tests.support.guest.image import Image
+from tests.support.guest.joined_node import GuestNode
+from tests.support.guest.machine import Guest, GuestError, GuestResult
 
 
 GUEST = Guest(Image((), (), Path("kernel"), Path("initrd"), Path("root")), b"")

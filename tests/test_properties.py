@@ -27,8 +27,8 @@ from memqos.memory_qos.protection import effective_protection
 from memqos.oom.candidates import select_victim_in_tree
 from memqos.oom.config import parse_oom_config
 from tests.conformance.queries import random_cgroups, random_start
-from tests.support.kubelet_header import KUBELET_TYPE
-from tests.support.vectors import machine_of
+from tests.support.inputs.vectors import machine_of
+from tests.support.kubelet.header import KUBELET_TYPE
 
 
 MIB = 1 << 20

@@ -16,7 +16,8 @@ import pytest
 import memqos
 from hack.public_api import INPUTS, MEMBERS, exports, public_members
 from memqos import core
-from tests.support.screens import PAGES, ROOT, code_blocks
+from tests.support.docs.screens import PAGES, code_blocks
+from tests.support.paths import ROOT
 
 
 GUIDE = ROOT / "docs/library.md"

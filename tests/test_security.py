@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.tools import run_tool
+from tests.support.tools.programs import run_tool
 
 
 ROOT = Path(__file__).parents[1]

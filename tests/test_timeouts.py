@@ -10,11 +10,14 @@ from pathlib import Path
 import pytest
 
 from hack.release import conda
-from tests.support import guest, guest_node, standalone_node, tools
-from tests.support.control_plane import wait_for
-from tests.support.guest import GuestError
-from tests.support.network import needs_loopback
-from tests.support.screens import ROOT
+from tests.support.cluster.control_plane import wait_for
+from tests.support.guest import joined_node as guest_node
+from tests.support.guest import machine as guest
+from tests.support.guest import standalone_node
+from tests.support.guest.machine import GuestError
+from tests.support.paths import ROOT
+from tests.support.tools import programs as tools
+from tests.support.tools.network import needs_loopback
 
 
 #: The exit code of timeout(1) when the time is up.

@@ -4,8 +4,8 @@ import subprocess
 
 import pytest
 
-from tests.support.screens import ROOT
-from tests.support.tools import conda_program
+from tests.support.paths import ROOT
+from tests.support.tools.programs import conda_program
 
 
 @pytest.mark.tools

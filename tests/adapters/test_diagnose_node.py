@@ -7,7 +7,7 @@ import pytest
 
 from memqos import MissingInput, parse_manifests
 from memqos.adapters import diagnose_node
-from tests.support.examples import EXAMPLES
+from tests.support.docs.examples import EXAMPLES
 
 
 NODE = EXAMPLES / "worker-1"

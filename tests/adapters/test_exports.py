@@ -5,7 +5,7 @@ from pathlib import Path
 from memqos.adapters import read_cgroups, read_validation_input
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.oom.reader import read_oom_tree
-from tests.support.kubelet_header import KUBELET_HEADER
+from tests.support.kubelet.header import KUBELET_HEADER
 
 
 ROOT = Path(__file__).parents[2]

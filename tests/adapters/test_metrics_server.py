@@ -19,9 +19,9 @@ import pytest
 from memqos.adapters import metrics_server
 from memqos.adapters.metrics_server import MetricsServer
 from memqos.errors import HostIOError
-from tests.support.cgroups import make_cgroup_host
-from tests.support.network import needs_loopback
-from tests.support.program import PROGRAM
+from tests.support.commands.program import PROGRAM
+from tests.support.memory_qos.cgroups import make_cgroup_host
+from tests.support.tools.network import needs_loopback
 
 
 pytestmark = needs_loopback

@@ -15,7 +15,7 @@ import pytest
 from memqos.adapters import prometheus
 from memqos.adapters.prometheus import Prometheus
 from memqos.errors import HostIOError
-from tests.support.network import needs_loopback
+from tests.support.tools.network import needs_loopback
 
 
 pytestmark = needs_loopback

@@ -8,7 +8,7 @@ import shutil
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from tests.support.vectors import v3_text
+from tests.support.inputs.vectors import v3_text
 
 
 MIB = 1 << 20

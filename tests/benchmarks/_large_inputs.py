@@ -12,7 +12,7 @@ from textwrap import indent
 import yaml
 
 from tests.benchmarks._inputs import DEPLOYMENT
-from tests.support.screens import ROOT
+from tests.support.paths import ROOT
 
 
 NODE = ROOT / "examples/worker-1"

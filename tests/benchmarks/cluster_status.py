@@ -17,10 +17,10 @@ from statistics import median
 from tempfile import NamedTemporaryFile
 from typing import Any
 
-from tests.support.cluster import node_object, pod_object
-from tests.support.control_plane import VERSION, ControlPlane, run_control_plane
-from tests.support.kubelet_header import KUBELET_HEADER
-from tests.support.screens import ROOT
+from tests.support.cluster.control_plane import VERSION, ControlPlane, run_control_plane
+from tests.support.cluster.objects import node_object, pod_object
+from tests.support.kubelet.header import KUBELET_HEADER
+from tests.support.paths import ROOT
 
 
 SIZES = ((50, 2_000), (500, 15_000))

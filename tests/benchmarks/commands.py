@@ -35,8 +35,8 @@ from tests.benchmarks._large_inputs import (
     with_prefix,
 )
 from tests.benchmarks.timing import Command, compare, format_ratios, measure
-from tests.support.control_plane import VERSION
-from tests.support.tools import KUSTOMIZE, conda_program
+from tests.support.cluster.control_plane import VERSION
+from tests.support.tools.programs import KUSTOMIZE, conda_program
 
 
 ROOT = Path(__file__).parents[2]

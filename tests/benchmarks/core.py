@@ -24,7 +24,7 @@ from memqos.core import Candidate, OOMPolicy
 from memqos.core.expression import CLASSES
 from tests.benchmarks._inputs import MIB, NODES
 from tests.benchmarks.timing import format_ratios
-from tests.support.tools import PIP_INSTALL
+from tests.support.tools.programs import PIP_INSTALL
 
 
 ROUNDS = 5

@@ -16,8 +16,8 @@ from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 from tests.benchmarks.timing import Command, format_ratios, measure
-from tests.support.gitops import flux_source, helm_release, to_yaml
-from tests.support.tools import FLUX, HELM, KUSTOMIZE, PIP_INSTALL, conda_program
+from tests.support.repository.gitops import flux_source, helm_release, to_yaml
+from tests.support.tools.programs import FLUX, HELM, KUSTOMIZE, PIP_INSTALL, conda_program
 
 
 MEMQOS = (sys.executable, "-m", "memqos_cli")

@@ -16,7 +16,7 @@ from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Container, Pod, qos_class, to_bytes
 from memqos.manifests.reader import read_argument
 from memqos.manifests.resolve import admit_valid
-from tests.support.control_plane import VERSION, ControlPlane
+from tests.support.cluster.control_plane import VERSION, ControlPlane
 
 
 type Object = dict[str, Any]

@@ -13,8 +13,8 @@ from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.usage import NodeUsage, Usage
 from memqos.memory_qos.plan.usage_checks import preview_usage
 from memqos.reporting.findings import expand_findings
-from tests.support.control_plane import VERSION, ControlPlane
-from tests.support.plans import CASES, FACTOR, GUARANTEED, ON, pod, resources
+from tests.support.cluster.control_plane import VERSION, ControlPlane
+from tests.support.memory_qos.plans import CASES, FACTOR, GUARANTEED, ON, pod, resources
 
 
 type Object = dict[str, Any]

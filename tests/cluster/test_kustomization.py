@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.support.control_plane import ControlPlane
-from tests.support.examples import KUBERNETES, check_command
-from tests.support.kubelet_header import KUBELET_HEADER
-from tests.support.program import memqos
-from tests.support.snippets import snippet
+from tests.support.cluster.control_plane import ControlPlane
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import KUBERNETES, check_command
+from tests.support.docs.snippets import snippet
+from tests.support.kubelet.header import KUBELET_HEADER
 
 
 @pytest.fixture(scope="module")

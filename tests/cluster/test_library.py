@@ -13,11 +13,11 @@ from typing import Any
 import pytest
 
 from memqos import plan_cgroups
-from tests.support.cluster import TIERED, create_pod, node_object, plugin, pod_object
-from tests.support.control_plane import ControlPlane, free_port, wait_for
-from tests.support.kubelet_header import KUBELET_TYPE
-from tests.support.program import CommandResult
-from tests.support.screens import ROOT
+from tests.support.cluster.control_plane import ControlPlane, free_port, wait_for
+from tests.support.cluster.objects import TIERED, create_pod, node_object, plugin, pod_object
+from tests.support.commands.program import CommandResult
+from tests.support.kubelet.header import KUBELET_TYPE
+from tests.support.paths import ROOT
 
 
 EXAMPLES = ROOT / "examples/library"

@@ -21,8 +21,8 @@ from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.proxy import open_proxy
 from memqos.errors import HostIOError
 from memqos_cli.plugin.main import run_plugin
-from tests.support.cases import CASES
-from tests.support.cluster import (
+from tests.support.cluster.control_plane import ControlPlane, wait_for
+from tests.support.cluster.objects import (
     TIERED,
     bind_shipped_roles,
     create_pod,
@@ -31,11 +31,11 @@ from tests.support.cluster import (
     plugin,
     pod_object,
 )
-from tests.support.control_plane import ControlPlane, wait_for
-from tests.support.examples import EXAMPLES
-from tests.support.kubelet_header import KUBELET_HEADER
-from tests.support.screens import PAGES, check_screens
-from tests.support.snippets import run_shell
+from tests.support.commands.cases import CASES
+from tests.support.docs.examples import EXAMPLES
+from tests.support.docs.screens import PAGES, check_screens
+from tests.support.docs.snippets import run_shell
+from tests.support.kubelet.header import KUBELET_HEADER
 
 
 GIB = 1 << 30

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from tests.support.control_plane import ControlPlane
-from tests.support.policies import CORRECT, UNKNOWN_FIELDS, WITHOUT_EFFECT, WRONG_NAMES
-from tests.support.program import memqos
-from tests.support.repositories import deployment
+from tests.support.cluster.control_plane import ControlPlane
+from tests.support.commands.program import memqos
+from tests.support.memory_qos.policies import CORRECT, UNKNOWN_FIELDS, WITHOUT_EFFECT, WRONG_NAMES
+from tests.support.repository.repositories import deployment
 
 
 def exit_code(policy: dict[str, Any], directory: Path) -> int:

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from tests.support.cases import CASES
-from tests.support.control_plane import ControlPlane, wait_for
-from tests.support.fixes import kind_of_size_advice
-from tests.support.program import memqos
+from tests.support.cluster.control_plane import ControlPlane, wait_for
+from tests.support.commands.cases import CASES
+from tests.support.commands.fixes import kind_of_size_advice
+from tests.support.commands.program import memqos
 
 
 # A healthy node, a pod that was recently killed on it, and the pod that it runs.

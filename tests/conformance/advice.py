@@ -22,8 +22,8 @@ from memqos.memory_manager.startup.validate import evaluate
 from memqos.memory_qos.model import Plan
 from memqos.reporting.advice import KUBELET_CONFIGURATION, NODE
 from tests.conformance.queries import Query, random_cgroups, random_gates
-from tests.support.conformance import plan_query
-from tests.support.vectors import machine_of
+from tests.support.inputs.vectors import machine_of
+from tests.support.kubelet.conformance import plan_query
 
 
 type Config = Mapping[str, Any]

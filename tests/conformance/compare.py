@@ -39,7 +39,7 @@ from tests.conformance.queries import (
     reboot_queries,
     vector_queries,
 )
-from tests.support.conformance import kubelet_response, memqos_response
+from tests.support.kubelet.conformance import kubelet_response, memqos_response
 
 
 _RECORDS = Path(__file__).parents[2] / "tests" / "data" / "conformance"

@@ -11,8 +11,14 @@ from random import Random
 from typing import Any
 
 from tests.conformance.build import TALOS, build_talos
-from tests.support.cel_vectors import UNSUPPORTED, cases, expression_query, outcome, talos_outcome
-from tests.support.expressions import random_case
+from tests.support.oom.cel_vectors import (
+    UNSUPPORTED,
+    cases,
+    expression_query,
+    outcome,
+    talos_outcome,
+)
+from tests.support.oom.expressions import random_case
 
 
 GENERATED = 10_000

@@ -18,7 +18,7 @@ import yaml
 
 from memqos.base.quantity import MIB
 from tests.conformance.build import TALOS_CONFIG, build_talos_config
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
 
 
 GENERATED = 600

@@ -27,8 +27,8 @@ from memqos.memory_manager.policy.assignments import (
 )
 from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode, default_state
 from memqos.memory_manager.state import Block, CheckpointContent, MachineState, MemoryTable
-from tests.support import vectors
-from tests.support.boots import boots, configs
+from tests.support.inputs import vectors
+from tests.support.memory_manager.boots import boots, configs
 
 
 type Query = dict[str, Any]

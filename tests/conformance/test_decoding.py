@@ -19,8 +19,9 @@ import yaml
 from memqos.base.versions import REMOVED_FLAGS
 from memqos.kubelet.sources._type_table import KUBELET_TYPES
 from memqos.kubelet.sources.settings.field_types import LIST, MAP, struct_fields
-from tests.support.control_plane import VERSION
-from tests.support.kubelet_files import (
+from tests.support.cluster.control_plane import VERSION
+from tests.support.commands.program import memqos
+from tests.support.kubelet.files import (
     ACCEPTED,
     BEYOND_MEMQOS,
     DROP_INS,
@@ -30,14 +31,13 @@ from tests.support.kubelet_files import (
     REJECTED,
     make_node,
 )
-from tests.support.kubelet_flags import (
+from tests.support.kubelet.flags import (
     ACCEPTED_FLAGS,
     RELATED_FLAGS,
     UNRELATED_FLAGS,
     node_with_flags,
 )
-from tests.support.program import memqos
-from tests.support.tools import conda_program
+from tests.support.tools.programs import conda_program
 
 
 pytestmark = pytest.mark.tools

@@ -10,7 +10,7 @@ from memqos.core.iomem import parse_iomem
 from memqos.memory_manager.remediation.rebaseline import rebaseline
 from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.prediction import predict_startup
-from tests.support.vectors import VECTORS_DIR, Case, machine_of
+from tests.support.inputs.vectors import VECTORS_DIR, Case, machine_of
 
 
 CASES = json.loads((VECTORS_DIR / "kep-6232-responses.json").read_bytes())["cases"]

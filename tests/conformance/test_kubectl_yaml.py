@@ -8,8 +8,8 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
-from tests.support.control_plane import VERSION
-from tests.support.tools import conda_program
+from tests.support.cluster.control_plane import VERSION
+from tests.support.tools.programs import conda_program
 
 
 pytestmark = pytest.mark.tools

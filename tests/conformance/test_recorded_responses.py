@@ -13,7 +13,7 @@ from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.plan.planner import draft_plan
 from tests.conformance import admission_cases, cpu_loader_cases, victim_cases
-from tests.support.conformance import memqos_response
+from tests.support.kubelet.conformance import memqos_response
 
 
 RECORDS = sorted((Path(__file__).parents[1] / "data" / "conformance").glob("*.jsonl"))

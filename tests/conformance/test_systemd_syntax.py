@@ -18,7 +18,7 @@ from memqos.kubelet.faults import TextProblem
 from memqos.kubelet.sources.flags.environment_files import other_readings, parse_environment
 from memqos.kubelet.sources.flags.systemd import parse_unit
 from memqos.kubelet.sources.flags.systemd_commands import expand, find_fatal_line
-from tests.support.tools import tool, tool_environment
+from tests.support.tools.programs import tool, tool_environment
 
 
 pytestmark = pytest.mark.tools

@@ -15,10 +15,10 @@ from memqos.kubelet.validation.talos import PROTECTED_FIELDS
 from memqos.placement.site import site_of
 from memqos.placement.steps import place_advice
 from memqos.reporting.advice import ReservationChange, fix
-from tests.support.cases import CASES
-from tests.support.program import memqos
-from tests.support.snippets import snippet
-from tests.support.tools import conda_program
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.docs.snippets import snippet
+from tests.support.tools.programs import conda_program
 
 
 pytestmark = pytest.mark.tools

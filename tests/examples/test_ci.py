@@ -11,12 +11,17 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.chart_servers import ALLOW_LOOPBACK, ChartSite, application, helm_release
-from tests.support.examples import EXAMPLES, documents
-from tests.support.program import PROGRAM, memqos
-from tests.support.repositories import CHART, deployment, wrapper_chart, write_files
-from tests.support.snippets import run_shell, snippet, verdicts
-from tests.support.tools import run_tool, tool
+from tests.support.commands.program import PROGRAM, memqos
+from tests.support.docs.examples import EXAMPLES, documents
+from tests.support.docs.snippets import run_shell, snippet, verdicts
+from tests.support.repository.chart_servers import (
+    ALLOW_LOOPBACK,
+    ChartSite,
+    application,
+    helm_release,
+)
+from tests.support.repository.repositories import CHART, deployment, wrapper_chart, write_files
+from tests.support.tools.programs import run_tool, tool
 
 
 CI = EXAMPLES / "ci"

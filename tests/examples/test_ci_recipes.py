@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.repositories import CHART, deployment, write_files
-from tests.support.snippets import run_shell, snippet, verdicts
-from tests.support.tools import conda_program, tool_environment
+from tests.support.docs.snippets import run_shell, snippet, verdicts
+from tests.support.repository.repositories import CHART, deployment, write_files
+from tests.support.tools.programs import conda_program, tool_environment
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree")]

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.examples import EXAMPLES
-from tests.support.repositories import deployment
-from tests.support.snippets import run_shell, snippet, verdicts
+from tests.support.docs.examples import EXAMPLES
+from tests.support.docs.snippets import run_shell, snippet, verdicts
+from tests.support.repository.repositories import deployment
 
 
 RECIPE = snippet("docs/distributions.md", "split_node_class.py")

@@ -13,11 +13,11 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from memqos.adapters.node.cgroup.tree import TREE_FILES
-from tests.support.examples import EXAMPLES, STATIC_CONFIG
-from tests.support.nodes import HEAD
-from tests.support.program import memqos
-from tests.support.releases import NEXT_RELEASE
-from tests.support.tools import run_tool, tool
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES, STATIC_CONFIG
+from tests.support.inputs.releases import NEXT_RELEASE
+from tests.support.memory_manager.nodes import HEAD
+from tests.support.tools.programs import run_tool, tool
 
 
 SECRET = "s3cr3t"

@@ -3,7 +3,7 @@
 import click
 import pytest
 
-from tests.support.examples import EXAMPLES, check_command, commands
+from tests.support.docs.examples import EXAMPLES, check_command, commands
 
 
 NODES = EXAMPLES / "nodes"

@@ -11,11 +11,11 @@ import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
 from memqos.memory_manager.checkpoint.cpu import legacy_checksum
-from tests.support import installations as nodes
-from tests.support.examples import EXAMPLES
-from tests.support.nodes import write_files
-from tests.support.program import memqos
-from tests.support.snippets import snippet
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.docs.snippets import snippet
+from tests.support.kubelet import installations as nodes
+from tests.support.memory_manager.nodes import write_files
 
 
 DEFAULT_MOUNTS = ("/proc/meminfo", "/proc/sys/kernel/osrelease", "/sys", "/var/lib/kubelet")

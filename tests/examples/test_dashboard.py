@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.program import memqos
-from tests.support.prometheus import add_labels, fill, prometheus, query, record
+from tests.support.commands.program import memqos
+from tests.support.tools.prometheus import add_labels, fill, prometheus, query, record
 
 
 pytestmark = pytest.mark.tools

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.examples import KUBERNETES
-from tests.support.tools import run_tool
+from tests.support.docs.examples import KUBERNETES
+from tests.support.tools.programs import run_tool
 
 
 ROOT = Path(__file__).parents[2]

@@ -22,10 +22,11 @@ from rich.text import Text
 from hack import generate_references
 from memqos_cli.main import COMMANDS, cli
 from memqos_cli.run import run
-from tests.support.examples import EXAMPLES
-from tests.support.program import PROGRAM, memqos
-from tests.support.screens import PAGES, ROOT, check_screens, code_blocks
-from tests.support.snippets import snippet, verdicts
+from tests.support.commands.program import PROGRAM, memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.docs.screens import PAGES, check_screens, code_blocks
+from tests.support.docs.snippets import snippet, verdicts
+from tests.support.paths import ROOT
 
 
 #: Options that the pages mention, but that belong to other programs or to the plugin.

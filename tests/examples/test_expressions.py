@@ -9,8 +9,8 @@ from memqos.core.expression import compile_expression
 from memqos.oom.config import parse_oom_config
 from memqos.oom.config_check import expression_names
 from memqos.oom.lint_variables import lint_variables
-from tests.support.cel_vectors import TRIGGER
-from tests.support.screens import PAGES, code_blocks
+from tests.support.docs.screens import PAGES, code_blocks
+from tests.support.oom.cel_vectors import TRIGGER
 
 
 #: Standard CEL, which the page leaves to the documentation of that language.

@@ -15,10 +15,12 @@ import pytest
 
 from memqos.adapters.node.kubelet import given_config
 from memqos.kubelet.sources.node.other_ways import NodeRoot
-from tests.support.archives import extract_archive
-from tests.support.cases import CASES
-from tests.support.examples import EXAMPLES
-from tests.support.installations import (
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.docs.snippets import copy_kubelet_files, run_shell, snippet, verdicts
+from tests.support.inputs.archives import extract_archive
+from tests.support.kubelet.installations import (
     FIELD,
     HEALTHY,
     RAISED,
@@ -38,12 +40,10 @@ from tests.support.installations import (
     variable,
     write_node,
 )
-from tests.support.nodes import HEAD
-from tests.support.program import memqos
-from tests.support.prometheus import fill, prometheus
-from tests.support.screens import ROOT
-from tests.support.snippets import copy_kubelet_files, run_shell, snippet, verdicts
-from tests.support.tools import tool
+from tests.support.memory_manager.nodes import HEAD
+from tests.support.paths import ROOT
+from tests.support.tools.programs import tool
+from tests.support.tools.prometheus import fill, prometheus
 
 
 NODE = EXAMPLES / "worker-1"

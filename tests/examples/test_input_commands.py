@@ -14,13 +14,13 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.support import installations as nodes
-from tests.support.input_formats import documented_files
-from tests.support.installations import config_text, kubelet_arg, variable, write_node
-from tests.support.nodes import write_files
-from tests.support.program import PROGRAM, memqos
-from tests.support.snippets import run_shell, snippet
-from tests.support.tools import conda_program
+from tests.support.commands.program import PROGRAM, memqos
+from tests.support.docs.snippets import run_shell, snippet
+from tests.support.inputs.input_formats import documented_files
+from tests.support.kubelet import installations as nodes
+from tests.support.kubelet.installations import config_text, kubelet_arg, variable, write_node
+from tests.support.memory_manager.nodes import write_files
+from tests.support.tools.programs import conda_program
 
 
 #: Values of kubeReserved. Only the first one adds up to reservedMemory.

@@ -13,11 +13,11 @@ import pytest
 
 from hack.release import archive
 from memqos import __version__
-from tests.support.examples import EXAMPLES
-from tests.support.repositories import deployment, wrapper_chart, write_files
-from tests.support.screens import ROOT
-from tests.support.snippets import run_shell, snippet, verdicts
-from tests.support.tools import HELM, PIP_INSTALL, conda_program
+from tests.support.docs.examples import EXAMPLES
+from tests.support.docs.snippets import run_shell, snippet, verdicts
+from tests.support.paths import ROOT
+from tests.support.repository.repositories import deployment, wrapper_chart, write_files
+from tests.support.tools.programs import HELM, PIP_INSTALL, conda_program
 
 
 pytestmark = pytest.mark.tools

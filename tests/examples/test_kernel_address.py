@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from memqos import parse_iomem
-from tests.support.examples import EXAMPLES
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
 
 
 BOOTS = Path(__file__).parents[1] / "data/boots/2node-6.1-cloud"

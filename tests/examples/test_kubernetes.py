@@ -12,12 +12,12 @@ import pytest
 from memqos.adapters.oom.watch_outputs import Counters
 from memqos_cli.collectors import MetricsCache
 from memqos_cli.output.oom.watch import watch_metrics
-from tests.support.cgroups import POD as POD_UID
-from tests.support.cgroups import make_cgroup_host
-from tests.support.examples import EXAMPLES, KUBERNETES, documents
-from tests.support.kubernetes import validator
-from tests.support.program import memqos
-from tests.support.tools import run_tool
+from tests.support.cluster.schemas import validator
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES, KUBERNETES, documents
+from tests.support.memory_qos.cgroups import POD as POD_UID
+from tests.support.memory_qos.cgroups import make_cgroup_host
+from tests.support.tools.programs import run_tool
 
 
 MANIFESTS = [

@@ -40,11 +40,12 @@ from memqos.memory_qos.canary.report import measure_events
 from memqos.oom.candidates import select_victim_in_tree
 from memqos.oom.killable import find_killable
 from memqos.oom.recording import replay
-from tests.support.cases import CASES
-from tests.support.cgroups import capture
-from tests.support.cluster import node_object, pod_object
-from tests.support.program import PROGRAM, CommandResult, memqos, run_program
-from tests.support.screens import PAGES, ROOT, code_blocks
+from tests.support.cluster.objects import node_object, pod_object
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import PROGRAM, CommandResult, memqos, run_program
+from tests.support.docs.screens import PAGES, code_blocks
+from tests.support.memory_qos.cgroups import capture
+from tests.support.paths import ROOT
 
 
 EXAMPLES = ROOT / "examples/library"

@@ -16,9 +16,9 @@ from markdown_it import MarkdownIt
 from markdown_it.token import Token
 
 from memqos.reporting.rules.catalog import RULE_GROUPS
-from tests.support.cases import CASES
-from tests.support.golden import SCREENS
-from tests.support.screens import ROOT
+from tests.support.commands.cases import CASES
+from tests.support.commands.golden import SCREENS
+from tests.support.paths import ROOT
 
 
 RULE_PAGES = ROOT / "memqos/reporting/rules/pages"

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import installations as nodes
-from tests.support.snippets import run_shell, snippet
-from tests.support.tools import tool
+from tests.support.docs.snippets import run_shell, snippet
+from tests.support.kubelet import installations as nodes
+from tests.support.tools.programs import tool
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.root]

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.examples import EXAMPLES
-from tests.support.nodes import write_files
-from tests.support.program import PROGRAM
-from tests.support.tools import tool
+from tests.support.commands.program import PROGRAM
+from tests.support.docs.examples import EXAMPLES
+from tests.support.memory_manager.nodes import write_files
+from tests.support.tools.programs import tool
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.root]

@@ -11,9 +11,9 @@ import yaml
 from hack import generate_prometheus_rule
 from memqos.adapters.oom.watch_outputs import Counters
 from memqos_cli.output.oom.watch import watch_metrics
-from tests.support.examples import KUBERNETES, documents
-from tests.support.snippets import snippet
-from tests.support.tools import run_tool
+from tests.support.docs.examples import KUBERNETES, documents
+from tests.support.docs.snippets import snippet
+from tests.support.tools.programs import run_tool
 
 
 NAME = "prometheus-oom-rules.yaml"

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.node.kubelet.service.discovery import DISTRIBUTION_UNITS
-from tests.support.examples import SYSTEMD, check_command, commands
-from tests.support.tools import run_tool, tool
+from tests.support.docs.examples import SYSTEMD, check_command, commands
+from tests.support.tools.programs import run_tool, tool
 
 
 WATCH = "memqos-watch-oom.service"

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from memqos import parse_iomem
-from tests.support.boots import BOOTS_DIR
-from tests.support.examples import EXAMPLES
-from tests.support.program import PROGRAM
-from tests.support.snippets import snippet
+from tests.support.commands.program import PROGRAM
+from tests.support.docs.examples import EXAMPLES
+from tests.support.docs.snippets import snippet
+from tests.support.memory_manager.boots import BOOTS_DIR
 
 
 HEALTHY_NODES = Path(__file__).parents[1] / "data/inputs/talos-nodes"

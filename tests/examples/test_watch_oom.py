@@ -6,9 +6,9 @@ from pathlib import Path
 
 import yaml
 
-from tests.support.examples import KUBERNETES, SYSTEMD, check_command, commands, documents
-from tests.support.kubernetes import validator
-from tests.support.program import memqos
+from tests.support.cluster.schemas import validator
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import KUBERNETES, SYSTEMD, check_command, commands, documents
 
 
 FILE = KUBERNETES / "components/oom-watcher/daemonset.yaml"

@@ -10,9 +10,9 @@ from unittest.mock import patch
 
 import pytest
 
-from tests.support.cluster import pod_object
-from tests.support.examples import EXAMPLES
-from tests.support.network import needs_loopback
+from tests.support.cluster.objects import pod_object
+from tests.support.docs.examples import EXAMPLES
+from tests.support.tools.network import needs_loopback
 
 
 pytestmark = needs_loopback

@@ -94,10 +94,10 @@ from memqos.repository.releases.template_patches import can_set_release, effecti
 from memqos.repository.releases.variables import Value, Variables
 from memqos.repository.review.other_tools import read_release_file
 from memqos.triage.postmortem.report import explain_text
-from tests.support.cel_vectors import outcome
-from tests.support.expressions import INPUTS, random_case
-from tests.support.gitops import SHOP, answered, chart_at, releases_in, repository_files
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.oom.cel_vectors import outcome
+from tests.support.oom.expressions import INPUTS, random_case
+from tests.support.repository.gitops import SHOP, answered, chart_at, releases_in, repository_files
 
 
 ROOT = Path(__file__).parents[2]

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.guest import Guest
+from tests.support.guest.machine import Guest
 
 
 SCRIPT = Path(__file__).parent / "scripts" / "audit.py"

@@ -8,10 +8,10 @@ import pytest
 
 from hack.release.archive import build
 from tests.guest.scripts.kubelet import CONFIG
-from tests.support.guest import Guest, GuestResult
-from tests.support.nodes import write_files
-from tests.support.program import memqos
-from tests.support.snippets import copy_kubelet_files, run_shell, snippet, verdicts
+from tests.support.commands.program import memqos
+from tests.support.docs.snippets import copy_kubelet_files, run_shell, snippet, verdicts
+from tests.support.guest.machine import Guest, GuestResult
+from tests.support.memory_manager.nodes import write_files
 
 
 ROOT = Path(__file__).parents[2]

@@ -5,9 +5,9 @@ import re
 import pytest
 
 import memqos
-from tests.support.control_plane import free_port
-from tests.support.guest import RUN, Guest, GuestError, GuestResult
-from tests.support.guest_image import locked
+from tests.support.cluster.control_plane import free_port
+from tests.support.guest.image import locked
+from tests.support.guest.machine import RUN, Guest, GuestError, GuestResult
 
 
 FACTS = """

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.debian import debian_root
-from tests.support.guest import Guest
-from tests.support.standalone_node import MOUNT, StandaloneNode, boot_standalone, container
+from tests.support.guest.machine import Guest
+from tests.support.guest.standalone_node import MOUNT, StandaloneNode, boot_standalone, container
+from tests.support.tools.debian import debian_root
 
 
 LIBRARIES = "usr/lib/x86_64-linux-gnu"

@@ -7,9 +7,9 @@ import pytest
 
 from tests.guest.scripts.hostile_pod import COMMANDS, SECRET
 from tests.guest.scripts.kubelet import CHECKPOINT
-from tests.support.examples import EXAMPLES
-from tests.support.guest import Guest, GuestResult
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.guest.machine import Guest, GuestResult
 
 
 SCRIPT = Path(__file__).parent / "scripts" / "hostile_pod.py"

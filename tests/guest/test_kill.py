@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.guest import Guest
-from tests.support.watchers import run_watchers
+from tests.support.guest.machine import Guest
+from tests.support.guest.watchers import run_watchers
 
 
 BOTH = ["one", "two"]

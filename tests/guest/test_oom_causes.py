@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from memqos.triage.postmortem.report import explain_text
-from tests.support.guest import Guest
-from tests.support.oom_logs import PROVOKED_CAUSES, certain_causes
+from tests.support.guest.machine import Guest
+from tests.support.oom.logs import PROVOKED_CAUSES, certain_causes
 
 
 SCRIPT = Path(__file__).parent / "scripts" / "oom_causes.sh"

@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from tests.conformance.build import BUILT_KUBELETS, kubelet_program
-from tests.support.guest import Guest
-from tests.support.tools import conda_program
+from tests.support.guest.machine import Guest
+from tests.support.tools.programs import conda_program
 
 
 SCRIPT = Path(__file__).parent / "scripts" / "real_kubelet.py"

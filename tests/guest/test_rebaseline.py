@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from attrs import frozen
 
-from tests.support.guest import Guest
-from tests.support.program import validator
+from tests.support.commands.program import validator
+from tests.support.guest.machine import Guest
 
 
 SCRIPT = Path(__file__).parent / "scripts" / "memory_manager.py"

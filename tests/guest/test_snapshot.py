@@ -3,8 +3,8 @@
 import json
 from pathlib import Path
 
-from tests.support.guest import Guest
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.guest.machine import Guest
 
 
 SCRIPT = Path(__file__).parent / "scripts" / "memory_manager.py"

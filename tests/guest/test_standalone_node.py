@@ -15,10 +15,10 @@ from attrs import evolve
 
 from memqos.memory_manager.checkpoint.encoder import encode_v1
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, load
-from tests.support.control_plane import run_control_plane
-from tests.support.guest import Guest
-from tests.support.snippets import snippet
-from tests.support.standalone_node import (
+from tests.support.cluster.control_plane import run_control_plane
+from tests.support.docs.snippets import snippet
+from tests.support.guest.machine import Guest
+from tests.support.guest.standalone_node import (
     CHECKPOINT,
     CONFIG_FILE,
     MOUNT,

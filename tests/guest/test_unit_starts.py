@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.guest import Guest
-from tests.support.tools import conda_program
-from tests.support.unit_nodes import HEALTHY_FILES, NODES, STARTS
+from tests.support.guest.machine import Guest
+from tests.support.kubelet.unit_nodes import HEALTHY_FILES, NODES, STARTS
+from tests.support.tools.programs import conda_program
 
 
 pytestmark = pytest.mark.root

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from tests.support.guest import Guest
-from tests.support.snippets import snippet
-from tests.support.watchers import run_watchers
+from tests.support.docs.snippets import snippet
+from tests.support.guest.machine import Guest
+from tests.support.guest.watchers import run_watchers
 
 
 pytestmark = pytest.mark.root

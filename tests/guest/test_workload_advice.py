@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from tests.support.control_plane import ControlPlane, run_control_plane, wait_for
-from tests.support.guest import Guest
-from tests.support.guest_node import NODE_TIMEOUT_SECONDS, join_guest
-from tests.support.program import CommandResult, memqos
+from tests.support.cluster.control_plane import ControlPlane, run_control_plane, wait_for
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.guest.joined_node import NODE_TIMEOUT_SECONDS, join_guest
+from tests.support.guest.machine import Guest
 
 
 # dd fills its buffer, and blocks on the pipe.

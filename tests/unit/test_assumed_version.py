@@ -4,7 +4,7 @@ import pytest
 
 from memqos import plan_cgroups, validate_checkpoint
 from memqos.reporting.missing_inputs import MissingInput
-from tests.support.static_node import static_node
+from tests.support.memory_manager.static_node import static_node
 
 
 @pytest.mark.parametrize(

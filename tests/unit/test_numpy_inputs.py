@@ -9,8 +9,8 @@ import pytest
 import memqos
 from hack.public_api import INPUTS
 from memqos.adapters import audit_node, rebaseline_node, validate_node
-from tests.support.examples import EXAMPLES
-from tests.support.workloads import TIERED, workload
+from tests.support.docs.examples import EXAMPLES
+from tests.support.memory_qos.workloads import TIERED, workload
 
 
 GIB = 1 << 30

@@ -17,7 +17,7 @@ from memqos import (
 )
 from memqos.adapters import audit_node, validate_node
 from memqos.reporting.advice import Advice
-from tests.support.examples import EXAMPLES
+from tests.support.docs.examples import EXAMPLES
 
 
 def test_every_public_record_is_a_frozen_attrs_class() -> None:

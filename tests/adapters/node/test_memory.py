@@ -14,7 +14,7 @@ from memqos.adapters.node.memory import read_checkpoint, read_image, read_machin
 from memqos.errors import HostIOError, InputError
 from memqos.memory_manager.policy.machine import Hugepages, NUMANode
 from memqos.reporting.missing_inputs import MissingFileError, MissingInput
-from tests.support.boots import Boot, boots, configs
+from tests.support.memory_manager.boots import Boot, boots, configs
 
 
 NODES = "sys/devices/system/node"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.gitops import (
+from tests.support.repository.gitops import (
     application,
     chart_at,
     config_map,
@@ -11,7 +11,13 @@ from tests.support.gitops import (
     limit,
     to_yaml,
 )
-from tests.support.repositories import CHART, plan, unrendered, wrapper_chart, write_files
+from tests.support.repository.repositories import (
+    CHART,
+    plan,
+    unrendered,
+    wrapper_chart,
+    write_files,
+)
 
 
 pytestmark = pytest.mark.usefixtures("work_tree")

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.repository import kustomize
-from tests.support.gitops import flux_folder, helm_release, to_yaml
-from tests.support.repositories import deployment, plan, write_files
+from tests.support.repository.gitops import flux_folder, helm_release, to_yaml
+from tests.support.repository.repositories import deployment, plan, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

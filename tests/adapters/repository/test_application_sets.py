@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gitops import application, application_set, chart_at, limit, to_yaml
-from tests.support.repositories import (
+from tests.support.repository.gitops import application, application_set, chart_at, limit, to_yaml
+from tests.support.repository.repositories import (
     deployment,
     limit_range,
     limits,

@@ -2,8 +2,15 @@
 
 import pytest
 
-from tests.support.gitops import chart_at, flux_folder, helm_release, limit, to_yaml
-from tests.support.repositories import deployment, errors, gaps, limits, plan, write_files
+from tests.support.repository.gitops import chart_at, flux_folder, helm_release, limit, to_yaml
+from tests.support.repository.repositories import (
+    deployment,
+    errors,
+    gaps,
+    limits,
+    plan,
+    write_files,
+)
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

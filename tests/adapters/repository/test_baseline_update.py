@@ -7,10 +7,22 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.examples import EXAMPLES
-from tests.support.gitops import SHOP, chart_at, flux_folder, helm_release, limit, to_yaml
-from tests.support.program import memqos
-from tests.support.repositories import deployment, limit_range, wrapper_chart, write_files
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.repository.gitops import (
+    SHOP,
+    chart_at,
+    flux_folder,
+    helm_release,
+    limit,
+    to_yaml,
+)
+from tests.support.repository.repositories import (
+    deployment,
+    limit_range,
+    wrapper_chart,
+    write_files,
+)
 
 
 STORED = Path(__file__).parents[2] / "data/stored"

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.program import memqos
-from tests.support.repositories import deployment, plan, unchecked, write_files
+from tests.support.commands.program import memqos
+from tests.support.repository.repositories import deployment, plan, unchecked, write_files
 
 
 pytestmark = pytest.mark.usefixtures("work_tree")

@@ -12,9 +12,9 @@ from memqos.adapters import PlanOptions, plan_repository
 from memqos.adapters.repository import cache_directory, helm
 from memqos.adapters.repository.cache_directory import CacheDirectory
 from memqos.errors import InputError
-from tests.support.gitops import SHOP, chart_at, helm_release, limit, to_yaml
-from tests.support.program import PROGRAM, memqos
-from tests.support.repositories import deployment, limits, write_files
+from tests.support.commands.program import PROGRAM, memqos
+from tests.support.repository.gitops import SHOP, chart_at, helm_release, limit, to_yaml
+from tests.support.repository.repositories import deployment, limits, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("tool_cache", "renderers")]

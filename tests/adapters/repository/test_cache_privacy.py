@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gitops import (
+from tests.support.commands.program import memqos
+from tests.support.repository.gitops import (
     application,
     chart_at,
     config_map,
@@ -17,8 +18,7 @@ from tests.support.gitops import (
     limit,
     to_yaml,
 )
-from tests.support.program import memqos
-from tests.support.repositories import deployment, limits, write_files
+from tests.support.repository.repositories import deployment, limits, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("tool_cache", "renderers")]

@@ -7,8 +7,15 @@ from random import Random
 
 import pytest
 
-from tests.support.gitops import SHOP, chart_at, config_map, flux_folder, helm_release, to_yaml
-from tests.support.repositories import deployment, write_files
+from tests.support.repository.gitops import (
+    SHOP,
+    chart_at,
+    config_map,
+    flux_folder,
+    helm_release,
+    to_yaml,
+)
+from tests.support.repository.repositories import deployment, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("tool_cache", "renderers")]

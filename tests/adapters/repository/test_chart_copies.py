@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.repository import chart_copies, helm, source_files
-from tests.support.gitops import SHOP, chart_at, helm_release, limit, to_yaml
-from tests.support.repositories import deployment, limits, plan, write_files
+from tests.support.repository.gitops import SHOP, chart_at, helm_release, limit, to_yaml
+from tests.support.repository.repositories import deployment, limits, plan, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

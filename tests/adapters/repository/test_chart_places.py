@@ -8,9 +8,9 @@ import pytest
 from memqos.adapters.repository import helm
 from memqos.adapters.repository.chart_store import ChartStore
 from memqos.repository.downloads.remote_chart import RemoteChart
-from tests.support.chart_servers import STORE, archive
-from tests.support.gitops import application, chart_at, helm_release, to_yaml
-from tests.support.repositories import (
+from tests.support.repository.chart_servers import STORE, archive
+from tests.support.repository.gitops import application, chart_at, helm_release, to_yaml
+from tests.support.repository.repositories import (
     deployment,
     limits,
     plan,

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.gitops import chart_at, helm_release, to_yaml
-from tests.support.repositories import limits, plan, unrendered, write_files
+from tests.support.repository.gitops import chart_at, helm_release, to_yaml
+from tests.support.repository.repositories import limits, plan, unrendered, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.program import memqos
-from tests.support.repositories import CHART, errors, gaps, limits, plan, write_files
+from tests.support.commands.program import memqos
+from tests.support.repository.repositories import CHART, errors, gaps, limits, plan, write_files
 
 
 pytestmark = pytest.mark.usefixtures("work_tree")

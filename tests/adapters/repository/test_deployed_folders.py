@@ -11,7 +11,8 @@ from memqos.adapters.repository.chart_store import ChartStore
 from memqos.formats.helm_values import with_value
 from memqos.repository.choose import folders
 from memqos.repository.downloads.remote_chart import RemoteChart
-from tests.support.gitops import (
+from tests.support.commands.program import memqos
+from tests.support.repository.gitops import (
     SHOP,
     application,
     application_set,
@@ -23,8 +24,7 @@ from tests.support.gitops import (
     limit,
     to_yaml,
 )
-from tests.support.program import memqos
-from tests.support.repositories import (
+from tests.support.repository.repositories import (
     deployment,
     errors,
     limit_range,

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.support.program import memqos
-from tests.support.repositories import CHART, deployment, limits, plan, write_files
+from tests.support.commands.program import memqos
+from tests.support.repository.repositories import CHART, deployment, limits, plan, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.gitops import application, application_set, chart_at, to_yaml
-from tests.support.repositories import deployment, plan, write_files
+from tests.support.repository.gitops import application, application_set, chart_at, to_yaml
+from tests.support.repository.repositories import deployment, plan, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

@@ -9,9 +9,9 @@ import yaml
 
 from memqos import plan_cgroups
 from memqos.adapters import plan_repository
-from tests.support.gitops import flux_folder, to_yaml
-from tests.support.repositories import deployment, write_files
-from tests.support.tools import FLUX, conda_program
+from tests.support.repository.gitops import flux_folder, to_yaml
+from tests.support.repository.repositories import deployment, write_files
+from tests.support.tools.programs import FLUX, conda_program
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

@@ -7,8 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.program import memqos
-from tests.support.repositories import CHART, deployment, errors, gaps, plan, write_files
+from tests.support.commands.program import memqos
+from tests.support.repository.repositories import (
+    CHART,
+    deployment,
+    errors,
+    gaps,
+    plan,
+    write_files,
+)
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.program import CommandResult, memqos
-from tests.support.repositories import (
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.repository.repositories import (
     CHART,
     deployment,
     errors,

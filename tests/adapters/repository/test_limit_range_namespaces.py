@@ -4,10 +4,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gitops import application, application_set, flux_folder, helm_release, to_yaml
-from tests.support.program import CommandResult, memqos
-from tests.support.repositories import CHART, deployment, plan, write_files
-from tests.support.snippets import run_shell
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.docs.snippets import run_shell
+from tests.support.repository.gitops import (
+    application,
+    application_set,
+    flux_folder,
+    helm_release,
+    to_yaml,
+)
+from tests.support.repository.repositories import CHART, deployment, plan, write_files
 
 
 pytestmark = pytest.mark.usefixtures("work_tree")

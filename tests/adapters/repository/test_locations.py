@@ -7,7 +7,7 @@ from textwrap import indent
 import pytest
 import yaml
 
-from tests.support.repositories import CHART, deployment, errors, plan, write_files
+from tests.support.repository.repositories import CHART, deployment, errors, plan, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.gitops import (
+from tests.support.repository.gitops import (
     SHOP,
     application,
     chart_at,
@@ -11,7 +11,7 @@ from tests.support.gitops import (
     limit,
     to_yaml,
 )
-from tests.support.repositories import deployment, plan, write_files
+from tests.support.repository.repositories import deployment, plan, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.program import CommandResult, memqos
-from tests.support.repositories import CHART, deployment, gaps, plan, write_files
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.repository.repositories import CHART, deployment, gaps, plan, write_files
 
 
 pytestmark = pytest.mark.usefixtures("work_tree", "renderers")

@@ -9,8 +9,8 @@ import pytest
 from memqos import NodeFacts, Report, Status, plan_cgroups
 from memqos.adapters import PlanOptions, plan_repository
 from memqos.errors import InputError
-from tests.support.examples import EXAMPLES
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
 
 
 POD = """

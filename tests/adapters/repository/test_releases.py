@@ -14,7 +14,8 @@ from memqos.repository.report.explanations import (
     DOWNLOAD_CHARTS,
     NAME_THE_SOURCE,
 )
-from tests.support.gitops import (
+from tests.support.commands.program import memqos
+from tests.support.repository.gitops import (
     SHOP,
     application,
     application_set,
@@ -26,8 +27,14 @@ from tests.support.gitops import (
     limit,
     to_yaml,
 )
-from tests.support.program import memqos
-from tests.support.repositories import errors, limits, plan, unrendered, wrapper_chart, write_files
+from tests.support.repository.repositories import (
+    errors,
+    limits,
+    plan,
+    unrendered,
+    wrapper_chart,
+    write_files,
+)
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

@@ -15,10 +15,10 @@ from memqos.adapters.repository.settings import Settings
 from memqos.adapters.repository_plan import CommandOptions, run_plan
 from memqos.adapters.source_map import SourceMap
 from memqos.reporting.findings import Location
-from tests.support.control_plane import VERSION
-from tests.support.kubelet_header import KUBELET_HEADER
-from tests.support.program import memqos
-from tests.support.repositories import (
+from tests.support.cluster.control_plane import VERSION
+from tests.support.commands.program import memqos
+from tests.support.kubelet.header import KUBELET_HEADER
+from tests.support.repository.repositories import (
     CHART,
     deployment,
     errors,
@@ -30,7 +30,7 @@ from tests.support.repositories import (
     unrendered,
     write_files,
 )
-from tests.support.tools import conda_program
+from tests.support.tools.programs import conda_program
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

@@ -6,14 +6,14 @@ import pytest
 import yaml
 
 from memqos.formats.helm_values import walk, with_value
-from tests.support.gitops import (
+from tests.support.repository.gitops import (
     application,
     chart_at,
     flux_folder,
     helm_release,
     to_yaml,
 )
-from tests.support.repositories import deployment, limits, plan, write_files
+from tests.support.repository.repositories import deployment, limits, plan, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

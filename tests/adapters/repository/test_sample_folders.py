@@ -5,8 +5,8 @@ from contextlib import chdir
 
 import pytest
 
-from tests.support.program import CommandResult, memqos
-from tests.support.repositories import deployment, plan, write_files
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.repository.repositories import deployment, plan, write_files
 
 
 pytestmark = pytest.mark.usefixtures("work_tree", "renderers")

@@ -18,10 +18,10 @@ from memqos.memory_qos.plan.targets import plan_targets
 from memqos.repository.files.paths import Paths
 from memqos.repository.kustomizations.fields import is_remote
 from memqos.repository.kustomizations.output import kustomize_documents
-from tests.support.kubelet_files import HEADER
-from tests.support.permissions import unreadable
-from tests.support.program import memqos
-from tests.support.repositories import (
+from tests.support.commands.permissions import unreadable
+from tests.support.commands.program import memqos
+from tests.support.kubelet.files import HEADER
+from tests.support.repository.repositories import (
     CHART,
     deployment,
     errors,

@@ -4,11 +4,11 @@ import re
 
 import pytest
 
-from tests.support.cases import CASES
-from tests.support.gitops import application, chart_at, helm_release, to_yaml
-from tests.support.plan_command import memory
-from tests.support.program import memqos
-from tests.support.repositories import deployment, write_files
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.memory_qos.plan_command import memory
+from tests.support.repository.gitops import application, chart_at, helm_release, to_yaml
+from tests.support.repository.repositories import deployment, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

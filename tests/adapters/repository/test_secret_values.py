@@ -6,9 +6,23 @@ import subprocess
 import pytest
 
 from memqos.repository.releases.flux_values import name_reference
-from tests.support.gitops import SHOP, chart_at, flux_folder, helm_release, limit, to_yaml
-from tests.support.program import memqos
-from tests.support.repositories import deployment, errors, limits, plan, unrendered, write_files
+from tests.support.commands.program import memqos
+from tests.support.repository.gitops import (
+    SHOP,
+    chart_at,
+    flux_folder,
+    helm_release,
+    limit,
+    to_yaml,
+)
+from tests.support.repository.repositories import (
+    deployment,
+    errors,
+    limits,
+    plan,
+    unrendered,
+    write_files,
+)
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

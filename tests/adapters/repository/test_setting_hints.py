@@ -8,9 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gitops import SHOP, application, chart_at, limit, to_yaml
-from tests.support.program import memqos
-from tests.support.repositories import CHART, deployment, errors, gaps, plan, write_files
+from tests.support.commands.program import memqos
+from tests.support.repository.gitops import SHOP, application, chart_at, limit, to_yaml
+from tests.support.repository.repositories import (
+    CHART,
+    deployment,
+    errors,
+    gaps,
+    plan,
+    write_files,
+)
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("renderers")]

@@ -10,9 +10,9 @@ import pytest
 
 from memqos import Status
 from memqos.adapters import PlanOptions, plan_repository
-from tests.support.gitops import chart_at, helm_release, limit, to_yaml
-from tests.support.program import memqos
-from tests.support.repositories import deployment, gaps, plan, write_files
+from tests.support.commands.program import memqos
+from tests.support.repository.gitops import chart_at, helm_release, limit, to_yaml
+from tests.support.repository.repositories import deployment, gaps, plan, write_files
 
 
 TEMPLATE = "resources: {limits: {memory: {{ size }}}}"

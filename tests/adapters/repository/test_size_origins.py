@@ -4,8 +4,15 @@ import re
 
 import pytest
 
-from tests.support.gitops import SHOP, chart_at, config_map, flux_folder, helm_release, to_yaml
-from tests.support.repositories import deployment, plan, write_files
+from tests.support.repository.gitops import (
+    SHOP,
+    chart_at,
+    config_map,
+    flux_folder,
+    helm_release,
+    to_yaml,
+)
+from tests.support.repository.repositories import deployment, plan, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

@@ -4,8 +4,15 @@ import shutil
 
 import pytest
 
-from tests.support.gitops import chart_at, config_map, flux_folder, helm_release, limit, to_yaml
-from tests.support.repositories import (
+from tests.support.repository.gitops import (
+    chart_at,
+    config_map,
+    flux_folder,
+    helm_release,
+    limit,
+    to_yaml,
+)
+from tests.support.repository.repositories import (
     deployment,
     errors,
     limit_range,

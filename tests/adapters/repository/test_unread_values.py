@@ -9,8 +9,15 @@ import pytest
 
 from memqos.adapters.repository import helm
 from memqos.reporting.cautions import FEWER_PODS_FIT, LIMIT_BECOMES_REQUEST, LIMIT_KILLS
-from tests.support.gitops import SHOP, application, chart_at, helm_release, limit, to_yaml
-from tests.support.repositories import deployment, limits, plan, write_files
+from tests.support.repository.gitops import (
+    SHOP,
+    application,
+    chart_at,
+    helm_release,
+    limit,
+    to_yaml,
+)
+from tests.support.repository.repositories import deployment, limits, plan, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

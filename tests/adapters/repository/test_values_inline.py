@@ -6,9 +6,9 @@ import subprocess
 import pytest
 import yaml
 
-from tests.support.gitops import SHOP, chart_at, limit, to_yaml
-from tests.support.program import memqos
-from tests.support.repositories import plan, write_files
+from tests.support.commands.program import memqos
+from tests.support.repository.gitops import SHOP, chart_at, limit, to_yaml
+from tests.support.repository.repositories import plan, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

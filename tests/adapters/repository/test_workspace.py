@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.repository import workspace
-from tests.support.program import PROGRAM
-from tests.support.repositories import CHART, plan, unchecked, write_files
+from tests.support.commands.program import PROGRAM
+from tests.support.repository.repositories import CHART, plan, unchecked, write_files
 
 
 pytestmark = pytest.mark.usefixtures("work_tree")

@@ -12,10 +12,10 @@ import yaml
 from memqos.memory_qos.inputs import pods_to_audit
 from memqos.triage.postmortem.causes.incident import KnownNode
 from memqos.triage.postmortem.report import explain_text
-from tests.support.archives import extract_archive
-from tests.support.cases import CASES
-from tests.support.fixes import kind_of_size_advice
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.fixes import kind_of_size_advice
+from tests.support.commands.program import memqos
+from tests.support.inputs.archives import extract_archive
 
 
 # A healthy node that was captured at 10:00 and runs BYSTANDER. Its log has a kill at 256Mi.

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.boots import BOOTS_DIR
-from tests.support.program import memqos
-from tests.support.vectors import Case, named
+from tests.support.commands.program import memqos
+from tests.support.inputs.vectors import Case, named
+from tests.support.memory_manager.boots import BOOTS_DIR
 
 
 COMMAND = "derive-tolerance"

@@ -17,13 +17,13 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node import audit, kernel_log
 from memqos.adapters.node.checkpoint.reader import read_node_inputs
 from memqos.cgroup.tree import CgroupTree
-from tests.support.archives import extract_archive
-from tests.support.cases import CASES
-from tests.support.examples import EXAMPLES
-from tests.support.nodes import HEAD
-from tests.support.oom_logs import cgroup_report, killed_pod, log_text
-from tests.support.permissions import unreadable
-from tests.support.program import CommandResult, memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.permissions import unreadable
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.inputs.archives import extract_archive
+from tests.support.memory_manager.nodes import HEAD
+from tests.support.oom.logs import cgroup_report, killed_pod, log_text
 
 
 DATA = Path(__file__).parents[2] / "data"

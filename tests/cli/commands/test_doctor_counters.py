@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
-from tests.support.archives import extract_archive
-from tests.support.cases import CASES
-from tests.support.nodes import write_files
-from tests.support.oom_logs import cgroup_report, log_text
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.inputs.archives import extract_archive
+from tests.support.memory_manager.nodes import write_files
+from tests.support.oom.logs import cgroup_report, log_text
 
 
 HEALTHY = CASES / "audit-cgroups/checkpoint-differs-from-cpuset/pinned.tar.gz"

@@ -12,8 +12,8 @@ import pytest
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.capture_time import read_capture_time, read_uptime
 from memqos.triage.doctor.fixes import ROLLOUT_NEEDS_ROOM
-from tests.support.cases import CASES, case_directories, load_case
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES, case_directories, load_case
+from tests.support.commands.program import memqos
 
 
 pytestmark = pytest.mark.usefixtures("workstation")

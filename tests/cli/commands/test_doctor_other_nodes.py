@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cases import CASES
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
 
 
 pytestmark = pytest.mark.usefixtures("workstation")

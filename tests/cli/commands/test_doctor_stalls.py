@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.archives import extract_archive
-from tests.support.cases import CASES
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.inputs.archives import extract_archive
 
 
 pytestmark = pytest.mark.usefixtures("workstation")

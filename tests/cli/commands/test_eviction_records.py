@@ -9,8 +9,8 @@ import pytest
 
 from memqos import explain_oom, parse_manifests
 from memqos.adapters import diagnose_node
-from tests.support.cases import CASES
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
 
 
 pytestmark = pytest.mark.usefixtures("workstation")

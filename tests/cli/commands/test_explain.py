@@ -23,7 +23,7 @@ from memqos.reporting.rules.postmortem import CAUSES
 from memqos.triage.postmortem.events import KillCause
 from memqos_cli import exit_codes
 from memqos_cli.main import cli
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
 
 
 EXPLANATIONS = code_texts()

@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from memqos.triage.postmortem.report import explain_text
-from tests.support.frame import check_frame
-from tests.support.oom_logs import (
+from tests.support.commands.frame import check_frame
+from tests.support.commands.program import memqos
+from tests.support.oom.logs import (
     ID,
     REAL_LOGS,
     TALOS_PREFIX,
@@ -19,8 +20,7 @@ from tests.support.oom_logs import (
     log_text,
     talos_kill_line,
 )
-from tests.support.program import memqos
-from tests.support.talos_actions import action
+from tests.support.oom.talos_actions import action
 
 
 REPORTS = Path(__file__).parents[2] / "data/inputs/oom"

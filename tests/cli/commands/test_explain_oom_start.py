@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.cases import CASES
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
 
 
 PODS = CASES / "explain-oom/lowered-limit-stops-the-runtime/pods.json"

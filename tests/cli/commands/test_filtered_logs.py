@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.support.cases import CASES
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
 
 
 LOGS = CASES / "explain-oom"

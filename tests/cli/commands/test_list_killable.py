@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.examples import EXAMPLES
-from tests.support.oom_commands import config_file, unwrap
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.oom.commands import config_file, unwrap
 
 
 POD = """\

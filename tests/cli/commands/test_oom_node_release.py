@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.oom.reader import select_node_victim
-from tests.support.oom_commands import config_file
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.oom.commands import config_file
 
 
 MOUNT = "/sys/fs/cgroup"

@@ -11,7 +11,7 @@ import pytest
 
 from memqos import explain_oom
 from memqos.triage.postmortem.explanations import KillExplanation
-from tests.support.cases import CASES
+from tests.support.commands.cases import CASES
 
 
 #: The logs and pod lists of real kills.

@@ -10,8 +10,8 @@ import pytest
 import yaml
 
 from memqos import explain_oom
-from tests.support.cases import CASES
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
 
 
 pytestmark = pytest.mark.usefixtures("workstation")

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.cases import CASES
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
 
 
 pytestmark = pytest.mark.usefixtures("workstation")

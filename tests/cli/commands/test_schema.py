@@ -20,7 +20,7 @@ from memqos.memory_qos.audit.events import CgroupState
 from memqos.memory_qos.updates import When
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules.catalog import RULES
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
 
 
 def test_schema_without_an_argument_lists_the_kinds() -> None:

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cases import CASES
-from tests.support.examples import EXAMPLES
-from tests.support.oom_commands import unwrap
-from tests.support.oom_configs import config, warnings
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.oom.commands import unwrap
+from tests.support.oom.configs import config, warnings
 
 
 TABLE = CASES / "select-victim/path-from-talosctl-table/cgroups.txt"

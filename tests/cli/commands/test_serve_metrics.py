@@ -16,10 +16,10 @@ from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos_cli.collectors import MetricsCache, NodeCollectors
 from memqos_cli.options.kubelet import CheckpointOptions
-from tests.support.cgroups import make_cgroup_host, write_tree
-from tests.support.control_plane import wait_for
-from tests.support.network import needs_loopback
-from tests.support.program import PROGRAM, memqos
+from tests.support.cluster.control_plane import wait_for
+from tests.support.commands.program import PROGRAM, memqos
+from tests.support.memory_qos.cgroups import make_cgroup_host, write_tree
+from tests.support.tools.network import needs_loopback
 
 
 def scrape(address: str) -> str:

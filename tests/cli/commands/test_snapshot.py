@@ -18,9 +18,9 @@ import pytest
 
 from memqos.adapters.node.records import CAPTURE_TIME_RECORD
 from memqos.reporting.report import Report
-from tests.support.cgroups import MOUNTS, make_cgroup_host, write_tree
-from tests.support.permissions import unreadable
-from tests.support.program import PROGRAM, CommandResult, memqos, run_program
+from tests.support.commands.permissions import unreadable
+from tests.support.commands.program import PROGRAM, CommandResult, memqos, run_program
+from tests.support.memory_qos.cgroups import MOUNTS, make_cgroup_host, write_tree
 
 
 DRIFTED = Path(__file__).parents[3] / "examples" / "kep-6232"

@@ -27,8 +27,8 @@ from memqos.adapters.process import SignalClock
 from memqos.oom.handler import next_tick
 from memqos_cli.commands import watch_oom
 from memqos_cli.output.oom.watch import log_note, watch_metrics
-from tests.support.network import needs_loopback
-from tests.support.program import PROGRAM, memqos, run_program
+from tests.support.commands.program import PROGRAM, memqos, run_program
+from tests.support.tools.network import needs_loopback
 
 
 VICTIM = "kubepods/besteffort/pod1234abcd-0a01"

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.archives import extract_archive
-from tests.support.cases import CASES
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.inputs.archives import extract_archive
 
 
 PODS = ("-f", "pods.json", "--kubelet-version", "1.34", "-o", "json")

@@ -17,10 +17,10 @@ from memqos.base.distributions import DISTRIBUTIONS
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.cluster import cluster_status
 from memqos.memory_qos.cluster_results import Proposal
-from tests.support.cases import CASES
-from tests.support.examples import EXAMPLES
-from tests.support.nodes import HEAD, write_files
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.memory_manager.nodes import HEAD, write_files
 
 
 CONFIG = "var/lib/kubelet/config.yaml"

@@ -15,8 +15,8 @@ from memqos.adapters import read_validation_input
 from memqos.formats.long_logs import shorten_log
 from memqos.memory_manager.log_parsing.wanted_lines import lines_about_starts
 from memqos.triage.postmortem.parsing.wanted_lines import lines_about_kills
-from tests.support.cases import CASES
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
 
 
 CAPTURES = CASES.parent / "inputs/real-k0s"

@@ -8,7 +8,7 @@ import yaml
 
 from memqos import parse_kubelet
 from memqos.errors import InputError
-from tests.support.program import CommandResult, memqos
+from tests.support.commands.program import CommandResult, memqos
 
 
 V1BETA3, V1BETA4 = "kubeadm.k8s.io/v1beta3", "kubeadm.k8s.io/v1beta4"

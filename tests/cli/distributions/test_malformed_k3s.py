@@ -6,9 +6,9 @@ import pytest
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet.config import KubeletReader
-from tests.support import installations as nodes
-from tests.support.processes import add_process
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.kubelet import installations as nodes
+from tests.support.kubelet.processes import add_process
 
 
 FILE = "etc/rancher/k3s/config.yaml"

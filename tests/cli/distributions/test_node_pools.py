@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 
 from memqos.kubelet.sources.flags.conversion import format_flag
-from tests.support.archives import extract_archive
-from tests.support.kubelet_header import KUBELET_HEADER, KUBELET_TYPE
-from tests.support.nodes import HEAD
-from tests.support.plan_command import deployment, memory, plan, stream
-from tests.support.program import CommandResult, memqos
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.inputs.archives import extract_archive
+from tests.support.kubelet.header import KUBELET_HEADER, KUBELET_TYPE
+from tests.support.memory_manager.nodes import HEAD
+from tests.support.memory_qos.plan_command import deployment, memory, plan, stream
 
 
 pytestmark = pytest.mark.usefixtures("workstation")

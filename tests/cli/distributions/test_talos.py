@@ -9,8 +9,8 @@ import pytest
 import yaml
 
 from memqos.base.versions import NEWEST_KUBELET
-from tests.support.program import CommandResult, memqos
-from tests.support.screens import ROOT
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.paths import ROOT
 
 
 NODE = Path(__file__).parents[3] / "examples" / "worker-1" / "rebooted"

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
 
 
 CAPTURES = Path(__file__).parents[2] / "data" / "talos-controller"

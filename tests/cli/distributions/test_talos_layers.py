@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.program import CommandResult, memqos
+from tests.support.commands.program import CommandResult, memqos
 
 
 VERSION = "version: v1alpha1\ncluster: {clusterName: home}\n"

@@ -15,8 +15,8 @@ from memqos.base.versions import NEWEST_TALOS
 from memqos.placement.site import site_of
 from memqos.placement.steps import place_advice
 from memqos.reporting.advice import ReservationChange, fix
-from tests.support.program import memqos
-from tests.support.screens import ROOT
+from tests.support.commands.program import memqos
+from tests.support.paths import ROOT
 
 
 GIB = 2**30

@@ -7,8 +7,8 @@ import pytest
 
 from memqos import parse_kubelet
 from memqos.errors import InputError
-from tests.support.program import memqos
-from tests.support.repositories import deployment, write_files
+from tests.support.commands.program import memqos
+from tests.support.repository.repositories import deployment, write_files
 
 
 pytestmark = pytest.mark.usefixtures("work_tree")

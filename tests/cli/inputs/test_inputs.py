@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.input_formats import INPUTS, documented_formats
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.inputs.input_formats import INPUTS, documented_formats
 
 
 MACHINE_OPTIONS = ("--machine-info", "{machine}", "--iomem", "{iomem}")

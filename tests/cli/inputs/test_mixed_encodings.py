@@ -7,7 +7,7 @@ import pytest
 
 from memqos.adapters.fs.inputs import read_input
 from memqos.errors import HostIOError
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
 
 
 DMESG = (Path(__file__).parents[3] / "examples/dmesg.txt").read_bytes()

@@ -11,11 +11,11 @@ import pytest
 
 from memqos_cli.main import cli
 from memqos_cli.options.report import ReportCommand
-from tests.support.archives import extract_archive
-from tests.support.cases import case_directories, load_case
-from tests.support.examples import EXAMPLES
-from tests.support.permissions import unreadable
-from tests.support.program import CommandResult, memqos
+from tests.support.commands.cases import case_directories, load_case
+from tests.support.commands.permissions import unreadable
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.inputs.archives import extract_archive
 
 
 FAILING_EXAMPLES = (

@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.input_formats import INPUTS, ROOT
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.inputs.input_formats import INPUTS
+from tests.support.paths import ROOT
 
 
 NODE = ROOT / "examples" / "worker-1"

@@ -15,9 +15,9 @@ from memqos.kubelet.config import same_settings
 from memqos.kubelet.sources.files.loader import parse_kubelet
 from memqos.manifests.reader import parse_manifests
 from memqos.oom.config_loader import find_configs
-from tests.support.examples import EXAMPLES
-from tests.support.kubelet_header import KUBELET_HEADER, KUBELET_TYPE
-from tests.support.program import CommandResult, memqos
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.kubelet.header import KUBELET_HEADER, KUBELET_TYPE
 
 
 DATA = Path(__file__).parents[2] / "data"

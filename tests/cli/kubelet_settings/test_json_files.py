@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.examples import EXAMPLES
-from tests.support.kubelet_files import HEADER
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.kubelet.files import HEADER
 
 
 # reservedMemory lacks the default eviction threshold.

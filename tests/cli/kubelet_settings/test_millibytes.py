@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cases import CASES
-from tests.support.kubelet_header import KUBELET_HEADER
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.kubelet.header import KUBELET_HEADER
 
 
 pytestmark = pytest.mark.usefixtures("workstation")

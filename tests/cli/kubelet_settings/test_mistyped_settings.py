@@ -11,10 +11,10 @@ import yaml
 
 from memqos.memory_manager.remediation.rebaseline import rebaseline
 from memqos.memory_manager.reports.validation import validate_checkpoint
-from tests.support.nodes import copy_node, write_files
-from tests.support.program import memqos
-from tests.support.static_node import machine, reserved_memory, static_node
-from tests.support.vectors import VECTORS_DIR
+from tests.support.commands.program import memqos
+from tests.support.inputs.vectors import VECTORS_DIR
+from tests.support.memory_manager.nodes import copy_node, write_files
+from tests.support.memory_manager.static_node import machine, reserved_memory, static_node
 
 
 TABLE = json.loads((VECTORS_DIR / "kubelet-mistakes.json").read_text())

@@ -9,9 +9,9 @@ import pytest
 from memqos.base.versions import NEWEST_KUBELET
 from memqos.memory_manager.checkpoint.encoder import encode_v1
 from memqos.memory_manager.state import CheckpointContent
-from tests.support.kubelet_1_38 import configure
-from tests.support.program import memqos
-from tests.support.releases import NEXT_RELEASE
+from tests.support.commands.program import memqos
+from tests.support.inputs.releases import NEXT_RELEASE
+from tests.support.kubelet.version_1_38 import configure
 
 
 EXAMPLES = Path(__file__).parents[3] / "examples"

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cases import CASES
-from tests.support.kubelet_files import HEADER, make_node
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.kubelet.files import HEADER, make_node
 
 
 # It sets no threshold, and its reservedMemory includes the default one of 100Mi.

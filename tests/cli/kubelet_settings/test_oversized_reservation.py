@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
 
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "before-reboot"

@@ -7,9 +7,9 @@ import pytest
 
 from memqos import plan_cgroups
 from memqos.adapters import validate_node
-from tests.support.cgroups import capture
-from tests.support.nodes import GATE_WITHOUT_VERSION
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.memory_manager.nodes import GATE_WITHOUT_VERSION
+from tests.support.memory_qos.cgroups import capture
 
 
 @pytest.mark.parametrize("value", [True, False])

@@ -8,10 +8,11 @@ import pytest
 
 from memqos.adapters.node.memory import CHECKPOINT
 from memqos.adapters.node.records import OVERRIDES_RECORD, VERSION_RECORD
-from tests.support.cases import CASES
-from tests.support.examples import EXAMPLES
-from tests.support.kubelet_files import HEADER, MAIN, repaired_checkpoint
-from tests.support.kubelet_flags import (
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.kubelet.files import HEADER, MAIN, repaired_checkpoint
+from tests.support.kubelet.flags import (
     ACCEPTED_FLAGS,
     COMMAND,
     ENVIRONMENT,
@@ -20,10 +21,9 @@ from tests.support.kubelet_flags import (
     UNRELATED_FLAGS,
     node_with_flags,
 )
-from tests.support.nodes import write_files
-from tests.support.processes import add_process
-from tests.support.program import CommandResult, memqos
-from tests.support.static_node import IOMEM
+from tests.support.kubelet.processes import add_process
+from tests.support.memory_manager.nodes import write_files
+from tests.support.memory_manager.static_node import IOMEM
 
 
 CODE = "flag-invalid"

@@ -9,11 +9,11 @@ import pytest
 from memqos.base import versions
 from memqos.base.versions import LAST_WITHOUT_KEP_6232, Feature
 from tests.conformance.queries import vector_queries
-from tests.support.conformance import memqos_response
-from tests.support.fixes import first_fix
-from tests.support.kubelet_1_38 import DRIFT_GATE, configure
-from tests.support.program import memqos
-from tests.support.vectors import policy_options, vectors
+from tests.support.commands.fixes import first_fix
+from tests.support.commands.program import memqos
+from tests.support.inputs.vectors import policy_options, vectors
+from tests.support.kubelet.conformance import memqos_response
+from tests.support.kubelet.version_1_38 import DRIFT_GATE, configure
 
 
 NODE = Path(__file__).parents[3] / "examples" / "kep-6232"

@@ -10,8 +10,8 @@ from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.errors import InputError
 from memqos.kubelet.config import require_settings
 from memqos.kubelet.sources.files.loader import parse_kubelet
-from tests.support.boots import EXAMPLE
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.memory_manager.boots import EXAMPLE
 
 
 YAML = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n%s\n"

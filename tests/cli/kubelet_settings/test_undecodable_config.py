@@ -12,8 +12,9 @@ from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.records import FAULTS_RECORD
 from memqos.errors import InputError
 from memqos.kubelet.config import require_settings
-from tests.support.cases import CASES
-from tests.support.kubelet_files import (
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.kubelet.files import (
     ACCEPTED,
     BEYOND_MEMQOS,
     HEADER,
@@ -25,7 +26,6 @@ from tests.support.kubelet_files import (
     make_node,
     static_config,
 )
-from tests.support.program import CommandResult, memqos
 
 
 CODE = "config-undecodable"

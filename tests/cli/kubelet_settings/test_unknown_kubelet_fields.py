@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 
 from memqos.base.versions import NEWEST_KUBELET
-from tests.support.cases import CASES
-from tests.support.examples import EXAMPLES
-from tests.support.kubelet_files import make_node, static_config
-from tests.support.kubelet_header import KUBELET_HEADER
-from tests.support.nodes import add_unit, validate
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.kubelet.files import make_node, static_config
+from tests.support.kubelet.header import KUBELET_HEADER
+from tests.support.memory_manager.nodes import add_unit, validate
 
 
 pytestmark = pytest.mark.usefixtures("workstation")

@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 
 from memqos.adapters.node.records import NEXT_START_RECORD
-from tests.support.cases import CASES
-from tests.support.kubelet_files import MAIN
-from tests.support.kubelet_flags import COMMAND, ENVIRONMENT, UNIT, node_with_flags
-from tests.support.processes import add_process
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.kubelet.files import MAIN
+from tests.support.kubelet.flags import COMMAND, ENVIRONMENT, UNIT, node_with_flags
+from tests.support.kubelet.processes import add_process
 
 
 OLD = "--system-reserved=cpu=1,memory=100Mi"

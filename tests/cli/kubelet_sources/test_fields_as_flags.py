@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from memqos.kubelet.sources.node.command_line import CommandLine, check_flags
-from tests.support.cases import CASES
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
 
 
 # The real flags are those in cmd/kubelet/app/options/options.go of kubelet 1.38.0-rc.0.

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from tests.support import installations as nodes
-from tests.support.installations import HEALTHY, UNIT, service, write_node
-from tests.support.nodes import write_files
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.kubelet import installations as nodes
+from tests.support.kubelet.installations import HEALTHY, UNIT, service, write_node
+from tests.support.memory_manager.nodes import write_files
 
 
 START = "ExecStart=/usr/bin/kubelet $ARGS"

@@ -12,11 +12,11 @@ from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.checkpoint.access import find_unit
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.records import NEXT_START_RECORD
-from tests.support import installations as nodes
-from tests.support.examples import EXAMPLES
-from tests.support.installations import FLAGS, Edit, Layout, write_node
-from tests.support.nodes import write_files
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.kubelet import installations as nodes
+from tests.support.kubelet.installations import FLAGS, Edit, Layout, write_node
+from tests.support.memory_manager.nodes import write_files
 
 
 DROP_IN = f"{nodes.UNIT}.d/20-local.conf"

@@ -17,10 +17,10 @@ from memqos.kubelet.config import KubeletConfig, same_settings
 from memqos.memory_manager.startup import reading
 from memqos.reporting.rules.kubelet import CONFIG_DIR_MISSING
 from memqos.triage import node_audit
-from tests.support.cases import CASES
-from tests.support.examples import EXAMPLES
-from tests.support.nodes import HEAD, configure, resize, write_files
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.memory_manager.nodes import HEAD, configure, resize, write_files
 
 
 NODE = CASES / "audit-cgroups/capacity-contradicts-node/node"

@@ -10,10 +10,18 @@ from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.kubelet.service.root_dir import find_root_dir
 from memqos.kubelet.validation.next_start import explain_failures
 from memqos.kubelet.validation.review import review_config
-from tests.support import installations as nodes
-from tests.support.installations import CONFIG, FLAGS, KUBELET, START, UNIT, service, variable
-from tests.support.processes import add_process
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.kubelet import installations as nodes
+from tests.support.kubelet.installations import (
+    CONFIG,
+    FLAGS,
+    KUBELET,
+    START,
+    UNIT,
+    service,
+    variable,
+)
+from tests.support.kubelet.processes import add_process
 
 
 SETTINGS = nodes.config_text(nodes.FIELDS)

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import installations as nodes
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.kubelet import installations as nodes
 
 
 SWAPS = (

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.installations import service
-from tests.support.program import memqos
-from tests.support.unit_nodes import (
+from tests.support.commands.program import memqos
+from tests.support.kubelet.installations import service
+from tests.support.kubelet.unit_nodes import (
     CONFIG,
     CONFIG_DROP_IN,
     ENVIRONMENT,

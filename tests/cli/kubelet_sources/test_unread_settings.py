@@ -8,9 +8,10 @@ from pathlib import Path
 import pytest
 
 from memqos.kubelet.sources.files.loader import parse_kubelet
-from tests.support.archives import extract_archive
-from tests.support.input_formats import KUBELET_FORMATS, ROOT, documented_formats
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.inputs.archives import extract_archive
+from tests.support.inputs.input_formats import KUBELET_FORMATS, documented_formats
+from tests.support.paths import ROOT
 
 
 #: A stopped node with the Static policy and drift that a re-baseline repairs.

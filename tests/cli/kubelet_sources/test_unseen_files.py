@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from memqos.kubelet.sources.files.loader import parse_kubelet
 from memqos.kubelet.sources.flags.conversion import flag_name, format_flag
 from memqos.kubelet.validation import validate_config
-from tests.support.kubelet_header import KUBELET_TYPE
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.kubelet.header import KUBELET_TYPE
 
 
 pytestmark = pytest.mark.usefixtures("workstation")

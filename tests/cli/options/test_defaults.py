@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.examples import EXAMPLES
-from tests.support.kubelet_header import KUBELET_HEADER
-from tests.support.program import CommandResult, memqos
-from tests.support.repositories import deployment, write_files
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.kubelet.header import KUBELET_HEADER
+from tests.support.repository.repositories import deployment, write_files
 
 
 POD = """\

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.fs.spelling import respell, respell_subject
-from tests.support.program import memqos
-from tests.support.repositories import deployment, write_files
+from tests.support.commands.program import memqos
+from tests.support.repository.repositories import deployment, write_files
 
 
 pytestmark = pytest.mark.usefixtures("work_tree")

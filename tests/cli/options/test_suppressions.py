@@ -9,10 +9,10 @@ import pytest
 from jsonschema import Draft202012Validator
 
 from memqos.adapters.package_data import schema_text
-from tests.support.cases import CASES, Step, case_directories, load_case
-from tests.support.examples import EXAMPLES
-from tests.support.plans import pod, resources
-from tests.support.program import CommandResult, memqos
+from tests.support.commands.cases import CASES, Step, case_directories, load_case
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.memory_qos.plans import pod, resources
 
 
 BASELINE = Path("baseline.json")

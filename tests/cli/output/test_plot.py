@@ -17,7 +17,7 @@ from matplotlib.patches import Rectangle
 from memqos.memory_qos.model import ContainerUsage
 from memqos_cli.output.memory_qos import usage_plot
 from memqos_cli.output.plot import PlotFile, render_plot, save_plot
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
 
 
 ROOT = Path(__file__).parents[3]

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.examples import EXAMPLES
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
 
 
 ERASE = "\r\x1b[K"

@@ -11,7 +11,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from memqos_cli.output import document, prometheus
 from memqos_cli.output.terminal import error_lines, write, write_nonblocking
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
 
 
 HOSTILE = [

@@ -15,9 +15,9 @@ import pytest
 from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.reader_pod import reader_pod
 from memqos_cli.plugin.main import run_plugin
-from tests.support.cluster import TIERED, node_object
-from tests.support.network import needs_loopback
-from tests.support.tools import conda_program
+from tests.support.cluster.objects import TIERED, node_object
+from tests.support.tools.network import needs_loopback
+from tests.support.tools.programs import conda_program
 
 
 pytestmark = [pytest.mark.tools, needs_loopback]

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.cases import CASES
-from tests.support.program import CommandResult, memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import CommandResult, memqos
 
 
 pytestmark = pytest.mark.usefixtures("workstation")

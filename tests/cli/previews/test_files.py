@@ -15,8 +15,9 @@ from typing import Any, NamedTuple
 import pytest
 import yaml
 
-from tests.support import installations as installed
-from tests.support.installations import (
+from tests.support.commands.program import memqos
+from tests.support.kubelet import installations as installed
+from tests.support.kubelet.installations import (
     CONFIG,
     FIELDS,
     FLAGS,
@@ -35,9 +36,8 @@ from tests.support.installations import (
     variable,
     write_node,
 )
-from tests.support.nodes import write_files
-from tests.support.plan_command import memory, pod
-from tests.support.program import memqos
+from tests.support.memory_manager.nodes import write_files
+from tests.support.memory_qos.plan_command import memory, pod
 
 
 #: These add up to reservedMemory, so raising or removing a reservation stops kubelet.

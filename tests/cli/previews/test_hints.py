@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.archives import extract_archive
-from tests.support.cases import CASES
-from tests.support.examples import EXAMPLES
-from tests.support.installations import (
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.inputs.archives import extract_archive
+from tests.support.kubelet.installations import (
     CONFIG,
     FIELD,
     FIELDS,
@@ -35,8 +36,7 @@ from tests.support.installations import (
     without_systemd,
     write_node,
 )
-from tests.support.nodes import write_files
-from tests.support.program import CommandResult, memqos
+from tests.support.memory_manager.nodes import write_files
 
 
 FAULT = ["reserved-memory-invalid"]

@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from memqos.adapters.fs.host import Host
-from tests.support.installations import (
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.kubelet.installations import (
     CONFIG,
     FIELDS,
     FLAGS,
@@ -28,8 +29,7 @@ from tests.support.installations import (
     variable,
     write_node,
 )
-from tests.support.nodes import write_files
-from tests.support.program import CommandResult, memqos
+from tests.support.memory_manager.nodes import write_files
 
 
 K3S = "etc/rancher/k3s/config.yaml"

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from memqos import plan_cgroups
-from tests.support.nodes import write_files
-from tests.support.plan_command import memory, plan, pod, stream
-from tests.support.program import CommandResult, memqos
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.memory_manager.nodes import write_files
+from tests.support.memory_qos.plan_command import memory, plan, pod, stream
 
 
 HEAD = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}

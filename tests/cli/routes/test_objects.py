@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from tests.support.case_objects import as_list, objects_in
-from tests.support.cases import case_directories, load_case
-from tests.support.oom_logs import killed_pod, log_text
-from tests.support.program import memqos
+from tests.support.commands.case_objects import as_list, objects_in
+from tests.support.commands.cases import case_directories, load_case
+from tests.support.commands.program import memqos
+from tests.support.oom.logs import killed_pod, log_text
 
 
 pytestmark = pytest.mark.slow

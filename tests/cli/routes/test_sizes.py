@@ -12,9 +12,9 @@ import pytest
 
 from memqos.base.quantity import NANO, parse_exact_quantity
 from memqos.manifests.owners import workload_name
-from tests.support.case_objects import as_list, objects_in
-from tests.support.cases import case_directories, load_case
-from tests.support.program import memqos
+from tests.support.commands.case_objects import as_list, objects_in
+from tests.support.commands.cases import case_directories, load_case
+from tests.support.commands.program import memqos
 
 
 pytestmark = pytest.mark.slow

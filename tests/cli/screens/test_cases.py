@@ -1,12 +1,15 @@
-"""Run the regression cases in tests/data/reports. tests/support/cases.py defines their format."""
+"""Run the regression cases in tests/data/reports.
+
+tests/support/commands/cases.py defines their format.
+"""
 
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
-from tests.support.cases import CASES, case_directories, check_step, load_case
-from tests.support.golden import SCREENS, check_golden_file, golden_file, transcript
+from tests.support.commands.cases import CASES, case_directories, check_step, load_case
+from tests.support.commands.golden import SCREENS, check_golden_file, golden_file, transcript
 
 
 def cases() -> Iterator[Any]:

@@ -13,12 +13,12 @@ import pytest
 
 from memqos_cli.main import COMMANDS
 from memqos_cli.plugin.main import run_plugin
-from tests.support.cluster import TIERED, node_object, pod_object
-from tests.support.examples import EXAMPLES, STATIC_CONFIG
-from tests.support.frame import check_frame
-from tests.support.nodes import HEAD, write_files
-from tests.support.oom_commands import DATA
-from tests.support.program import CommandResult, memqos
+from tests.support.cluster.objects import TIERED, node_object, pod_object
+from tests.support.commands.frame import check_frame
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.docs.examples import EXAMPLES, STATIC_CONFIG
+from tests.support.memory_manager.nodes import HEAD, write_files
+from tests.support.paths import DATA
 
 
 NODE = "--root worker-1/before.tar.gz"

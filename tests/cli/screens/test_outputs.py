@@ -11,9 +11,10 @@ import yaml
 
 from memqos.reporting.rules.skipped import describe_check
 from memqos_cli.main import COMMANDS, cli
-from tests.support.cgroups import captured, write_tree
-from tests.support.input_formats import INPUTS, OOM_CONFIG, PODS, REPORTS, ROOT
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.inputs.input_formats import INPUTS, OOM_CONFIG, PODS, REPORTS
+from tests.support.memory_qos.cgroups import captured, write_tree
+from tests.support.paths import ROOT
 
 
 ROUNDS = 5

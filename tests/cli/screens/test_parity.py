@@ -23,10 +23,10 @@ from memqos.kubelet.sources.settings.overrides import is_drop_in
 from memqos.manifests.node import NodeFacts
 from memqos.reporting.advice import KUBELET_CONFIGURATION
 from memqos.reporting.findings import Note
-from tests.support.cases import CASES, case_directories, load_case
-from tests.support.examples import EXAMPLES
-from tests.support.nodes import HEAD
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES, case_directories, load_case
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.memory_manager.nodes import HEAD
 
 
 pytestmark = pytest.mark.usefixtures("workstation")

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from tests.benchmarks._inputs import make_node_root
-from tests.support.plan_command import deployment, memory, pod, stream
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.memory_qos.plan_command import deployment, memory, pod, stream
 
 
 def replicas(owner: str, count: int, kind: str = "StatefulSet", **resources: Any) -> list[Any]:

@@ -17,8 +17,8 @@ from memqos.adapters import Host, diagnose_node
 from memqos.adapters.node.checkpoint.machine import read_topology
 from memqos.errors import HostIOError, InputError
 from memqos.kubelet.sources.settings.overrides import is_drop_in
-from tests.support.cases import case_directories, load_case
-from tests.support.program import memqos
+from tests.support.commands.cases import case_directories, load_case
+from tests.support.commands.program import memqos
 
 
 pytestmark = pytest.mark.usefixtures("as_root", "workstation")

@@ -9,9 +9,9 @@ import pytest
 
 from memqos.adapters import read_validation_input
 from memqos.errors import HostIOError
-from tests.support.examples import EXAMPLES
-from tests.support.oom_commands import config_file, unwrap
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.oom.commands import config_file, unwrap
 
 
 PODS = EXAMPLES / "ci/pods.yaml"

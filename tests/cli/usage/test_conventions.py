@@ -9,7 +9,7 @@ import click
 import pytest
 
 from memqos_cli.main import COMMANDS, cli
-from tests.support.program import memqos, run_program
+from tests.support.commands.program import memqos, run_program
 
 
 ROOT = Path(__file__).parents[3]

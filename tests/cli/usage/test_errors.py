@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from memqos_cli.options.kubelet import CheckpointOptions
-from tests.support.boots import boots
-from tests.support.program import PROGRAM, memqos, run_program
+from tests.support.commands.program import PROGRAM, memqos, run_program
+from tests.support.memory_manager.boots import boots
 
 
 ROOT = boots("2node-6.12-cloud")[0].root

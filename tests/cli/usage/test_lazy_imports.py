@@ -19,10 +19,10 @@ from threading import Timer
 
 import pytest
 
-from tests.support.cgroups import make_cgroup_host, write_tree
-from tests.support.network import needs_loopback
-from tests.support.screens import ROOT
-from tests.support.tools import PIP_INSTALL, conda_program
+from tests.support.memory_qos.cgroups import make_cgroup_host, write_tree
+from tests.support.paths import ROOT
+from tests.support.tools.network import needs_loopback
+from tests.support.tools.programs import PIP_INSTALL, conda_program
 
 
 pytestmark = pytest.mark.slow if sys.version_info >= (3, 15) else pytest.mark.tools

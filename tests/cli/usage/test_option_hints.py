@@ -6,7 +6,7 @@ from pathlib import Path
 
 from memqos.kubelet.sources.flags.conversion import FLAGS
 from memqos.repository.report.explanations import DOWNLOAD_AGAIN, DOWNLOAD_CHARTS
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
 
 
 ROOT = Path(__file__).parents[3]

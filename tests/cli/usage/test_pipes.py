@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from memqos_cli.run import run
-from tests.support.cases import CASES
-from tests.support.program import PROGRAM, memqos, run_program
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import PROGRAM, memqos, run_program
 
 
 EXAMPLES = Path(__file__).parents[3] / "examples"

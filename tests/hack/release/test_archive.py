@@ -14,11 +14,11 @@ from pathlib import Path
 import pytest
 
 from hack.release import archive, conda, sbom
-from tests.support.chart_servers import make_certificate, serve_charts
-from tests.support.examples import EXAMPLES
-from tests.support.fixes import first_fix
-from tests.support.program import memqos
-from tests.support.release_files import install_archive, make_bare_node, run_on_node
+from tests.support.commands.fixes import first_fix
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.repository.chart_servers import make_certificate, serve_charts
+from tests.support.tools.release_files import install_archive, make_bare_node, run_on_node
 
 
 pytestmark = [pytest.mark.root, pytest.mark.tools]

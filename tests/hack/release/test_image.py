@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 
 from hack.release.image import NAME, make_root, write_image
-from tests.support.cgroups import make_cgroup_host
-from tests.support.debian import debian_packages
-from tests.support.examples import KUBERNETES, documents
-from tests.support.program import memqos
-from tests.support.tools import tool_environment
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import KUBERNETES, documents
+from tests.support.memory_qos.cgroups import make_cgroup_host
+from tests.support.tools.debian import debian_packages
+from tests.support.tools.programs import tool_environment
 
 
 #: Runs a command in private namespaces, so that no process or mount outlives it.

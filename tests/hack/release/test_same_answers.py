@@ -12,10 +12,15 @@ import yaml
 
 from hack.release import image
 from memqos_cli.main import cli
-from tests.support.debian import debian_packages
-from tests.support.program import PROGRAM
-from tests.support.release_files import emulate_arm64, install_archive, make_bare_node, run_on_node
-from tests.support.screens import ROOT
+from tests.support.commands.program import PROGRAM
+from tests.support.paths import ROOT
+from tests.support.tools.debian import debian_packages
+from tests.support.tools.release_files import (
+    emulate_arm64,
+    install_archive,
+    make_bare_node,
+    run_on_node,
+)
 
 
 pytestmark = [pytest.mark.root, pytest.mark.tools]

@@ -4,7 +4,7 @@ import pytest
 
 from memqos.base.quantity import bytes_quantity, parse_exact_quantity
 from memqos.errors import QuantityError
-from tests.support.vectors import Case, vectors
+from tests.support.inputs.vectors import Case, vectors
 
 
 @pytest.mark.parametrize("case", vectors("quantity"), ids=lambda case: repr(case["text"]))

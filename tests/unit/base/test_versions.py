@@ -17,8 +17,8 @@ from memqos.base.versions import (
 from memqos.kubelet._gate_table import KNOWN_GATES
 from memqos.oom.config import parse_oom_config
 from memqos.oom.config_check import check_config
-from tests.support.releases import NEXT_TALOS
-from tests.support.talos_triggers import TRIGGERS_IN_TALOS
+from tests.support.inputs.releases import NEXT_TALOS
+from tests.support.oom.talos_triggers import TRIGGERS_IN_TALOS
 
 
 PAGE = Path(__file__).parents[3] / "docs" / "versions.md"

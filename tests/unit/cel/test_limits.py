@@ -10,8 +10,8 @@ import pytest
 from memqos.cel.checker import MAX_DEPTH
 from memqos.cel.errors import CompileError, EvaluationError, UnsupportedError
 from memqos.core.expression import compile_ranking
-from tests.support.cel_vectors import outcome
-from tests.support.expressions import random_case
+from tests.support.oom.cel_vectors import outcome
+from tests.support.oom.expressions import random_case
 
 
 TEN = "[0, 1, 2, 3, 4, 5, 6, 7, 8, 9]"

@@ -6,7 +6,7 @@ import pytest
 
 from memqos.cel.errors import CompileError, EvaluationError, UnsupportedError
 from memqos.core.expression import compile_ranking, compile_trigger
-from tests.support.cel_vectors import (
+from tests.support.oom.cel_vectors import (
     UNSUPPORTED,
     cases,
     outcome,

@@ -19,7 +19,7 @@ from memqos.core.expression import (
     multiply_qos_vectors,
 )
 from memqos.core.policy import DEFAULT_TRIGGER
-from tests.support.cel_vectors import TRIGGER
+from tests.support.oom.cel_vectors import TRIGGER
 
 
 def test_default_trigger_splits_into_three_clauses() -> None:

@@ -8,7 +8,7 @@ from attrs import evolve
 from memqos import parse_iomem
 from memqos.core.iomem import ImageStatus, KernelImage, Segment, strip_line_prefixes
 from memqos.errors import InputError
-from tests.support.vectors import Case, named
+from tests.support.inputs.vectors import Case, named
 
 
 RAM = "00100000-7fffffff : System RAM\n"

@@ -10,7 +10,7 @@ from memqos.formats.api_fields import _TYPES, FieldValidation, unknown_fields
 from memqos.formats.documents import Document
 from memqos.manifests.reader import Entry, ReadOptions, read_argument, read_manifests
 from memqos.manifests.resolve import admit, admit_valid
-from tests.support.kubernetes import FILE
+from tests.support.cluster.schemas import FILE
 
 
 def test_table_has_every_field_of_the_1_37_schemas() -> None:

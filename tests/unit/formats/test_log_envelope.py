@@ -11,7 +11,7 @@ from memqos.errors import InputError
 from memqos.memory_manager.policy.machine import find_logged_machine
 from memqos.memory_manager.reports.kubelet_log import explain_startup_log
 from memqos.triage.postmortem.report import explain_text
-from tests.support.oom_logs import assert_no_event, killed_line, pids
+from tests.support.oom.logs import assert_no_event, killed_line, pids
 
 
 KLOG = "E0311 08:14:07.551647    9120 policy_static.go:718] "

@@ -26,8 +26,8 @@ from tests.benchmarks._large_inputs import (
     make_node_journal,
     with_prefix,
 )
-from tests.support.long_logs import outcome, partly_reversed_journal, unshortened_outcome
-from tests.support.oom_logs import killed_line
+from tests.support.inputs.long_logs import outcome, partly_reversed_journal, unshortened_outcome
+from tests.support.oom.logs import killed_line
 
 
 DATA = Path(__file__).parents[2] / "data"

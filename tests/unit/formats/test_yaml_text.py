@@ -6,8 +6,8 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.formats.goyaml import decode_stream
-from tests.support.program import memqos
-from tests.support.repositories import deployment
+from tests.support.commands.program import memqos
+from tests.support.repository.repositories import deployment
 
 
 class Trickle(StringIO):

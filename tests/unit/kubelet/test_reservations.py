@@ -13,7 +13,7 @@ from memqos.kubelet.reservation_repairs import (
     with_excess_removed,
 )
 from memqos.kubelet.reservations import TALOS_RESERVED, allocatable_reservation
-from tests.support.rejections import config_of, reserved_memory
+from tests.support.kubelet.rejections import config_of, reserved_memory
 
 
 MIB = 1 << 20

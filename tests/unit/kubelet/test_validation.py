@@ -30,7 +30,7 @@ from memqos.reporting.findings import Note
 from memqos.reporting.missing_inputs import MissingInput
 from tests.conformance.manager_cases import CAPACITY_BYTES
 from tests.conformance.settings import random_settings
-from tests.support.plans import REFUSED, SYSTEM
+from tests.support.memory_qos.plans import REFUSED, SYSTEM
 
 
 MACHINE = Machine((NUMANode(0, CAPACITY_BYTES, ()),), CAPACITY_BYTES)

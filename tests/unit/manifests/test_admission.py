@@ -11,7 +11,7 @@ from memqos.manifests.admission import admit_pod, parse_limit_range, parse_overh
 from memqos.manifests.pod import Pod, pod_request, qos_class, to_bytes
 from memqos.manifests.pod_spec import parse_pod
 from memqos.manifests.reader import parse_manifests
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
 
 
 GUARANTEED = {"limits": {"cpu": "1", "memory": "1Gi"}}

@@ -1,11 +1,11 @@
-"""Confirm with Go, Java and Node.js what `tests.support.runtime_sizes` says about them."""
+"""Confirm with Go, Java and Node.js what the support module `runtime_sizes` says about them."""
 
 import re
 import subprocess
 
 import pytest
 
-from tests.support.runtime_sizes import (
+from tests.support.memory_qos.runtime_sizes import (
     GO_ACCEPTED,
     GO_REJECTED,
     JAVA_HEAPS,
@@ -17,7 +17,7 @@ from tests.support.runtime_sizes import (
     NODE_REJECTED,
     sizes_of,
 )
-from tests.support.tools import tool
+from tests.support.tools.programs import tool
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.full]

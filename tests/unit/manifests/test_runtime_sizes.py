@@ -4,7 +4,7 @@ import pytest
 
 from memqos.manifests.names import PLACEHOLDER
 from memqos.manifests.runtime_sizes import read_runtime_settings
-from tests.support.runtime_sizes import (
+from tests.support.memory_qos.runtime_sizes import (
     GO_ACCEPTED,
     GO_REJECTED,
     JAVA_HEAPS,

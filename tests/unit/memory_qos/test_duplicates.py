@@ -14,7 +14,7 @@ from memqos.memory_qos.cluster_results import Proposal
 from memqos.memory_qos.plan.pipeline import plan_cgroups
 from memqos.reporting.report import Report
 from memqos.reporting.suppressions import IgnoreRule, Suppressions, suppress
-from tests.support.audit_trees import ID, MIB, tree
+from tests.support.memory_qos.audit_trees import ID, MIB, tree
 
 
 POD = "/kubepods/poda"

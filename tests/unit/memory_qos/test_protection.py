@@ -3,7 +3,7 @@
 import pytest
 
 from memqos.memory_qos.protection import CgroupMemory, EffectiveProtection, protect
-from tests.support.cgroups import MIB, captured, scenario
+from tests.support.memory_qos.cgroups import MIB, captured, scenario
 
 
 def by_path(protections: tuple[EffectiveProtection, ...]) -> dict[str, EffectiveProtection]:

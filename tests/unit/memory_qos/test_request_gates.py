@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from memqos import NodeFacts, audit_cgroups, plan_cgroups
-from tests.support.audit_trees import tree
+from tests.support.memory_qos.audit_trees import tree
 
 
 MIB = 1 << 20

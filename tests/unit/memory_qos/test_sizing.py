@@ -15,7 +15,7 @@ from memqos.memory_qos.reached_limit import ReachedLimit
 from memqos.memory_qos.sizing import double_limit
 from memqos.reporting.advice import Advice
 from memqos.reporting.cautions import FEWER_PODS_FIT, REQUEST_FOLLOWS_LIMIT
-from tests.support.cluster import pod_object
+from tests.support.cluster.objects import pod_object
 
 
 MIB = 1 << 20

@@ -10,7 +10,7 @@ from memqos.core import OOMClass
 from memqos.oom.config import parse_oom_config
 from memqos.oom.handler import CycleOutcome, run_cycle
 from memqos.oom.recording import replay
-from tests.support.examples import EXAMPLES
+from tests.support.docs.examples import EXAMPLES
 
 
 def test_guaranteed_pod_that_appears_between_cycles_counts_in_the_trigger() -> None:

@@ -8,7 +8,7 @@ from memqos.base.versions import assumed_talos_version, parse_talos_version
 from memqos.oom.config import parse_oom_config
 from memqos.oom.handler import mglru_warnings
 from memqos.oom.talos_versions import _TRIGGERS, talos_rules
-from tests.support.talos_triggers import TRIGGERS_IN_TALOS
+from tests.support.oom.talos_triggers import TRIGGERS_IN_TALOS
 
 
 @pytest.mark.parametrize("tag", TRIGGERS_IN_TALOS)

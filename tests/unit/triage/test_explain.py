@@ -10,8 +10,8 @@ import yaml
 from memqos import Status, explain_oom, parse_manifests
 from memqos.errors import InputError
 from memqos.triage.arguments import as_pod_list
-from tests.support.cases import CASES
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
 
 
 QUIET_LOG = "[    0.000000] Linux version 6.12.0\n"

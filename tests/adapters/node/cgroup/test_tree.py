@@ -22,7 +22,7 @@ from memqos.adapters.node.cgroup.tree import (
     read_tree,
 )
 from memqos.errors import HostIOError
-from tests.support.cgroups import capture, captured, write_tree
+from tests.support.memory_qos.cgroups import capture, captured, write_tree
 
 
 NAMES = ("memory.min", "memory.current")

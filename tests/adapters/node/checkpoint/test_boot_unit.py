@@ -9,7 +9,7 @@ from pyfakefs.helpers import set_uid
 
 from memqos.adapters.node.checkpoint.boot_unit import check_installation, render_unit
 from memqos.errors import InputError
-from tests.support.examples import SYSTEMD
+from tests.support.docs.examples import SYSTEMD
 
 
 PROGRAM = ("/usr/local/bin/memqos",)

@@ -22,8 +22,8 @@ from memqos.errors import HostIOError, InputError
 from memqos.memory_manager.reports.validation import validate_checkpoint
 from memqos.memory_manager.startup.prediction import OtherMachineError
 from memqos.reporting.missing_inputs import MissingInput
-from tests.support.nodes import GATE_WITHOUT_VERSION
-from tests.support.processes import add_process
+from tests.support.kubelet.processes import add_process
+from tests.support.memory_manager.nodes import GATE_WITHOUT_VERSION
 
 
 DRIFTED = Path(__file__).parents[4] / "examples/kep-6232"

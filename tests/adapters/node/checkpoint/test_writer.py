@@ -25,7 +25,7 @@ from memqos.adapters.node.checkpoint.writer import (
     replace_checkpoint,
 )
 from memqos.errors import HostIOError
-from tests.support.processes import POD_CGROUP, add_process
+from tests.support.kubelet.processes import POD_CGROUP, add_process
 
 
 OLD = b'{"policyName":"old"}' * 1000

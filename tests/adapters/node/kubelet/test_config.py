@@ -12,9 +12,9 @@ from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.kubelet.sources.node_config import find_node_config
 from memqos.errors import HostIOError
 from memqos.kubelet.config import KubeletConfig
-from tests.support.kubelet_header import KUBELET_HEADER
-from tests.support.processes import add_process
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.kubelet.header import KUBELET_HEADER
+from tests.support.kubelet.processes import add_process
 
 
 REPORTS = Path(__file__).parents[3] / "data" / "inputs"

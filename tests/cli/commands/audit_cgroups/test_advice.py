@@ -16,7 +16,9 @@ import pytest
 from attrs import define
 
 from memqos.reporting.rules.memory_qos import AUDIT
-from tests.support.audit_command import (
+from tests.support.commands.program import memqos
+from tests.support.kubelet.header import KUBELET_TYPE
+from tests.support.memory_qos.audit_command import (
     ID,
     OFF,
     TIERED,
@@ -28,9 +30,7 @@ from tests.support.audit_command import (
     pod_list,
     pods_of,
 )
-from tests.support.cgroups import MIB, Tree, captured, changed, scenario, write_tree
-from tests.support.kubelet_header import KUBELET_TYPE
-from tests.support.program import memqos
+from tests.support.memory_qos.cgroups import MIB, Tree, captured, changed, scenario, write_tree
 
 
 pytestmark = pytest.mark.usefixtures("as_root")

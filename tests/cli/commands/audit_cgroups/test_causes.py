@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from tests.support.audit_command import TIERED, audit, pods_of
-from tests.support.cgroups import MIB, captured, changed, scenario, write_tree
-from tests.support.program import CommandResult, memqos
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.memory_qos.audit_command import TIERED, audit, pods_of
+from tests.support.memory_qos.cgroups import MIB, captured, changed, scenario, write_tree
 
 
 NAMES = scenario("idle-systemd")

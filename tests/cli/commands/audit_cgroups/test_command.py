@@ -8,7 +8,9 @@ from typing import Any
 import pytest
 
 from memqos.cgroup.tree import CgroupTree
-from tests.support.audit_command import (
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.kubelet.header import KUBELET_TYPE
+from tests.support.memory_qos.audit_command import (
     BURSTABLE,
     ID,
     OFF,
@@ -25,10 +27,8 @@ from tests.support.audit_command import (
     pods_of,
     rolled_back,
 )
-from tests.support.cgroups import MIB, capture, captured, changed, scenario, write_tree
-from tests.support.kubelet_header import KUBELET_TYPE
-from tests.support.program import CommandResult, memqos
-from tests.support.tools import run_tool
+from tests.support.memory_qos.cgroups import MIB, capture, captured, changed, scenario, write_tree
+from tests.support.tools.programs import run_tool
 
 
 STALE = "stale-protection-effective"

@@ -11,12 +11,20 @@ from pyfakefs.fake_filesystem import FakeFilesystem
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.page_size import read_page_size
-from tests.support.audit_command import audit, pod_list, pods_of, rolled_back
-from tests.support.cases import CASES
-from tests.support.cgroups import captured, changed, scenario, write_tree
-from tests.support.kubelet_header import KUBELET_TYPE
-from tests.support.program import memqos
-from tests.support.workloads import FACTOR, GATE_OFF, TIERED, findings, node_object, plan, workload
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.kubelet.header import KUBELET_TYPE
+from tests.support.memory_qos.audit_command import audit, pod_list, pods_of, rolled_back
+from tests.support.memory_qos.cgroups import captured, changed, scenario, write_tree
+from tests.support.memory_qos.workloads import (
+    FACTOR,
+    GATE_OFF,
+    TIERED,
+    findings,
+    node_object,
+    plan,
+    workload,
+)
 
 
 @pytest.fixture(autouse=True)

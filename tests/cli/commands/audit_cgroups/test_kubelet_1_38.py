@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cases import CASES
-from tests.support.kubelet_1_38 import configure, run
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.kubelet.version_1_38 import configure, run
 
 
 def test_audit_under_soft_accepts_only_memory_low(tmp_path: Path) -> None:

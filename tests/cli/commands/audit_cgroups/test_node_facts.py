@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.support.cases import CASES
-from tests.support.program import CommandResult, memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import CommandResult, memqos
 
 
 CASE = CASES / "audit-cgroups/capacity-contradicts-node"

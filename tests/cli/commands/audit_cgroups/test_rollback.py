@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 
 from memqos.memory_qos.advice import CLEARS_OOM_GROUP
-from tests.support.archives import extract_archive
-from tests.support.cases import CASES
-from tests.support.examples import EXAMPLES
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.inputs.archives import extract_archive
 
 
 pytestmark = pytest.mark.usefixtures("as_root")

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from memqos.core.policy import DEFAULT_TRIGGER
-from tests.support.oom_commands import STORM, config_file, unwrap
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.oom.commands import STORM, config_file, unwrap
 
 
 ROOT = Path(__file__).parents[4]

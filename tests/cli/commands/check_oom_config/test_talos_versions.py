@@ -7,9 +7,9 @@ import pytest
 from memqos.errors import InputError
 from memqos.oom.config_check import check_config
 from memqos.oom.talos_versions import talos_rules
-from tests.support.cases import CASES
-from tests.support.oom_configs import check, config, warnings
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.oom.configs import check, config, warnings
 
 
 RECORDING = CASES / "check-oom-config/usage-derivative/growing.jsonl"

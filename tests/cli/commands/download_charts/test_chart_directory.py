@@ -13,7 +13,8 @@ from threading import Barrier, Event
 import pytest
 
 from memqos.adapters.repository import tools
-from tests.support.chart_servers import (
+from tests.support.commands.program import PROGRAM
+from tests.support.repository.chart_servers import (
     ALLOW_LOOPBACK,
     STORE,
     application,
@@ -21,9 +22,8 @@ from tests.support.chart_servers import (
     outcomes,
     packed_chart,
 )
-from tests.support.program import PROGRAM
-from tests.support.repositories import limits, plan, unrendered, write_files
-from tests.support.tools import tool
+from tests.support.repository.repositories import limits, plan, unrendered, write_files
+from tests.support.tools.programs import tool
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

@@ -10,7 +10,9 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.repository import chart_download, online_helm, tools
-from tests.support.chart_servers import (
+from tests.support.commands.program import PROGRAM, memqos
+from tests.support.docs.snippets import run_shell
+from tests.support.repository.chart_servers import (
     ALLOW_LOOPBACK,
     STORE,
     ChartSite,
@@ -22,9 +24,14 @@ from tests.support.chart_servers import (
     packed_chart,
     serve_charts,
 )
-from tests.support.program import PROGRAM, memqos
-from tests.support.repositories import CHART, deployment, limits, plan, unrendered, write_files
-from tests.support.snippets import run_shell
+from tests.support.repository.repositories import (
+    CHART,
+    deployment,
+    limits,
+    plan,
+    unrendered,
+    write_files,
+)
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

@@ -4,7 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.chart_servers import (
+from tests.support.commands.program import memqos
+from tests.support.docs.snippets import run_shell
+from tests.support.repository.chart_servers import (
     ALLOW_LOOPBACK,
     STORE,
     ChartSite,
@@ -12,9 +14,14 @@ from tests.support.chart_servers import (
     helm_release,
     packed_chart,
 )
-from tests.support.program import memqos
-from tests.support.repositories import CHART, deployment, limits, plan, wrapper_chart, write_files
-from tests.support.snippets import run_shell
+from tests.support.repository.repositories import (
+    CHART,
+    deployment,
+    limits,
+    plan,
+    wrapper_chart,
+    write_files,
+)
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

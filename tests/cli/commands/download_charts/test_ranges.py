@@ -8,7 +8,7 @@ import pytest
 
 from memqos.repository.downloads.index import ONLY_CHART, index_with
 from memqos.repository.downloads.ranges import is_in_range
-from tests.support.tools import run_tool
+from tests.support.tools.programs import run_tool
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("renderers")]

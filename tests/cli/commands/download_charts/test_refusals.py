@@ -8,8 +8,20 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.chart_servers import STORE, application, download, oci_release, outcomes
-from tests.support.repositories import deployment, plan, unrendered, wrapper_chart, write_files
+from tests.support.repository.chart_servers import (
+    STORE,
+    application,
+    download,
+    oci_release,
+    outcomes,
+)
+from tests.support.repository.repositories import (
+    deployment,
+    plan,
+    unrendered,
+    wrapper_chart,
+    write_files,
+)
 
 
 pytestmark = pytest.mark.usefixtures("work_tree", "stand_in")

@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.repository import chart_download
-from tests.support.chart_servers import (
+from tests.support.docs.snippets import run_shell
+from tests.support.repository.chart_servers import (
     ALLOW_LOOPBACK,
     STORE,
     ChartSite,
@@ -18,8 +19,7 @@ from tests.support.chart_servers import (
     packed_chart,
     run_registry,
 )
-from tests.support.repositories import limits, plan, wrapper_chart, write_files
-from tests.support.snippets import run_shell
+from tests.support.repository.repositories import limits, plan, wrapper_chart, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers", "helm_home")]

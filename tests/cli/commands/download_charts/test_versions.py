@@ -6,12 +6,18 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.chart_servers import ALLOW_LOOPBACK, STORE, application, download, packed_chart
-from tests.support.gitops import application as local_application
-from tests.support.gitops import helm_release, to_yaml
-from tests.support.program import memqos
-from tests.support.repositories import deployment, limits, plan, unrendered, write_files
-from tests.support.snippets import run_shell
+from tests.support.commands.program import memqos
+from tests.support.docs.snippets import run_shell
+from tests.support.repository.chart_servers import (
+    ALLOW_LOOPBACK,
+    STORE,
+    application,
+    download,
+    packed_chart,
+)
+from tests.support.repository.gitops import application as local_application
+from tests.support.repository.gitops import helm_release, to_yaml
+from tests.support.repository.repositories import deployment, limits, plan, unrendered, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]

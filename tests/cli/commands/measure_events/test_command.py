@@ -12,9 +12,9 @@ import pytest
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cgroup.events import measure_readings
 from memqos.adapters.node.cgroup.readings import read_repeatedly
-from tests.support.cgroups import capture, scenario, write_tree
-from tests.support.program import PROGRAM, memqos, validator
-from tests.support.tools import run_tool
+from tests.support.commands.program import PROGRAM, memqos, validator
+from tests.support.memory_qos.cgroups import capture, scenario, write_tree
+from tests.support.tools.programs import run_tool
 
 
 def compare(directory: Path, name: str, before: str, after: str, *arguments: str) -> Any:

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from tests.support.cgroups import write_tree
-from tests.support.program import memqos
-from tests.support.prometheus import fill, prometheus
+from tests.support.commands.program import memqos
+from tests.support.memory_qos.cgroups import write_tree
+from tests.support.tools.prometheus import fill, prometheus
 
 
 NODE = Path(__file__).parents[4] / "examples/nodes/drifted"

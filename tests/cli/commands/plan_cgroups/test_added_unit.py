@@ -4,8 +4,8 @@ import shutil
 
 import pytest
 
-from tests.support.cases import CASES
-from tests.support.repositories import CHART, deployment, errors, plan, write_files
+from tests.support.commands.cases import CASES
+from tests.support.repository.repositories import CHART, deployment, errors, plan, write_files
 
 
 pytestmark = pytest.mark.usefixtures("work_tree")

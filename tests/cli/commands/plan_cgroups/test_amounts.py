@@ -9,9 +9,9 @@ from unittest.mock import ANY
 import pytest
 
 from memqos.formats import goyaml
-from tests.support.kubelet_header import KUBELET_HEADER
-from tests.support.program import CommandResult, memqos
-from tests.support.repositories import CHART, deployment, errors, plan, write_files
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.kubelet.header import KUBELET_HEADER
+from tests.support.repository.repositories import CHART, deployment, errors, plan, write_files
 
 
 pytestmark = pytest.mark.usefixtures("work_tree")

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.kubelet_header import KUBELET_TYPE
-from tests.support.program import CommandResult, memqos
-from tests.support.repositories import CHART, deployment, write_files
-from tests.support.workloads import FACTOR, TIERED, findings
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.kubelet.header import KUBELET_TYPE
+from tests.support.memory_qos.workloads import FACTOR, TIERED, findings
+from tests.support.repository.repositories import CHART, deployment, write_files
 
 
 VALUES = "resources: {limits: {memory: 300Mi}}\n"

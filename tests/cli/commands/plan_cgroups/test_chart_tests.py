@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("renderers")]

@@ -10,9 +10,9 @@ import pytest
 
 from memqos.memory_qos.updates import When
 from memqos.reporting.rules.kubelet import REJECTED
-from tests.support.kubelet_header import KUBELET_HEADER, KUBELET_TYPE
-from tests.support.plan_command import deployment, memory, plan, pod, stream
-from tests.support.program import CommandResult, memqos
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.kubelet.header import KUBELET_HEADER, KUBELET_TYPE
+from tests.support.memory_qos.plan_command import deployment, memory, plan, pod, stream
 
 
 VECTORS = Path(__file__).parents[3] / "data" / "vectors" / "memoryqos.json"

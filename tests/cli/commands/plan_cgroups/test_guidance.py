@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.program import CommandResult, memqos
-from tests.support.repositories import CHART, deployment, limit_range, plan, write_files
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.repository.repositories import CHART, deployment, limit_range, plan, write_files
 
 
 pytestmark = pytest.mark.usefixtures("work_tree")

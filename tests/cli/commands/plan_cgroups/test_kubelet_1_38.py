@@ -16,11 +16,11 @@ from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.comparison import compare_plans
 from memqos.memory_qos.plan.planner import draft_plan
-from tests.support.archives import extract_archive
-from tests.support.cases import CASES
-from tests.support.kubelet_1_38 import DRIFT_GATE, POLICY_GATE, configure, run
-from tests.support.kubelet_header import KUBELET_TYPE
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.inputs.archives import extract_archive
+from tests.support.kubelet.header import KUBELET_TYPE
+from tests.support.kubelet.version_1_38 import DRIFT_GATE, POLICY_GATE, configure, run
 
 
 GUARANTEED, BURSTABLE = 1 << 30, 256 << 20

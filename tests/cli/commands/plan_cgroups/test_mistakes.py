@@ -7,8 +7,15 @@ from textwrap import indent
 import pytest
 
 from memqos.base.versions import NEWEST_KUBELET
-from tests.support.program import CommandResult, memqos
-from tests.support.repositories import CHART, deployment, plan, unchecked, unrendered, write_files
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.repository.repositories import (
+    CHART,
+    deployment,
+    plan,
+    unchecked,
+    unrendered,
+    write_files,
+)
 
 
 pytestmark = pytest.mark.usefixtures("work_tree")

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.program import memqos
-from tests.support.repositories import errors, plan, write_files
+from tests.support.commands.program import memqos
+from tests.support.repository.repositories import errors, plan, write_files
 
 
 pytestmark = pytest.mark.usefixtures("work_tree")

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.program import CommandResult, memqos
+from tests.support.commands.program import CommandResult, memqos
 
 
 REPORTS = Path(__file__).parents[3] / "data" / "inputs" / "memory-qos"

@@ -8,8 +8,8 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from tests.support.program import memqos
-from tests.support.repositories import deployment, plan, write_files
+from tests.support.commands.program import memqos
+from tests.support.repository.repositories import deployment, plan, write_files
 
 
 UNPARSABLE = "resources:\n  limits:\n    memory: 512Mi\n   cpu: 1\n"

@@ -8,11 +8,11 @@ import yaml
 
 from memqos import parse_manifests, plan_cgroups
 from memqos.manifests.names import PLACEHOLDER
-from tests.support import repositories
-from tests.support.gitops import config_map, helm_release, to_yaml
-from tests.support.program import memqos
-from tests.support.repositories import plan, write_files
-from tests.support.runtime_sizes import NODE_PERCENTAGES, container
+from tests.support.commands.program import memqos
+from tests.support.memory_qos.runtime_sizes import NODE_PERCENTAGES, container
+from tests.support.repository import repositories
+from tests.support.repository.gitops import config_map, helm_release, to_yaml
+from tests.support.repository.repositories import plan, write_files
 
 
 pytestmark = pytest.mark.usefixtures("work_tree")

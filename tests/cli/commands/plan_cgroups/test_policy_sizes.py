@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
 
 
 def container_limits(**item):

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.cases import CASES
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
 
 
 CASE = CASES / "plan-cgroups" / "pod-level-memory-leaves-no-shared-pool"

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.plans import pod, resources
-from tests.support.program import CommandResult, memqos
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.memory_qos.plans import pod, resources
 
 
 @pytest.fixture(autouse=True)

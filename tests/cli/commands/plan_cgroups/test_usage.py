@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.archives import extract_archive
-from tests.support.installations import config_text
-from tests.support.kubelet_header import KUBELET_TYPE
-from tests.support.nodes import HEAD
-from tests.support.program import CommandResult, memqos
-from tests.support.screens import ROOT
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.inputs.archives import extract_archive
+from tests.support.kubelet.header import KUBELET_TYPE
+from tests.support.kubelet.installations import config_text
+from tests.support.memory_manager.nodes import HEAD
+from tests.support.paths import ROOT
 
 
 NODE, PODS = (ROOT / "tests/data/usage" / name for name in ("node.tar.gz", "pods.json"))

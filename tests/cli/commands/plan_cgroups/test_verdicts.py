@@ -12,12 +12,12 @@ from memqos.reporting.advice import no_action
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
-from tests.support.audit_command import pod_list
-from tests.support.examples import EXAMPLES
-from tests.support.kubelet_header import KUBELET_HEADER, KUBELET_TYPE
-from tests.support.plans import REFUSED
-from tests.support.program import CommandResult, memqos
-from tests.support.workloads import (
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.kubelet.header import KUBELET_HEADER, KUBELET_TYPE
+from tests.support.memory_qos.audit_command import pod_list
+from tests.support.memory_qos.plans import REFUSED
+from tests.support.memory_qos.workloads import (
     BURSTABLE,
     FACTOR,
     GATE_OFF,

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from tests.support.audit_command import pod_list
-from tests.support.kubelet_header import KUBELET_TYPE
-from tests.support.program import memqos
-from tests.support.workloads import FACTOR, GATE_OFF, TIERED, plan, workload
+from tests.support.commands.program import memqos
+from tests.support.kubelet.header import KUBELET_TYPE
+from tests.support.memory_qos.audit_command import pod_list
+from tests.support.memory_qos.workloads import FACTOR, GATE_OFF, TIERED, plan, workload
 
 
 THROTTLE = "--memory-throttling-factor"

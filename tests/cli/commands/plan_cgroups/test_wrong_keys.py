@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.repositories import plan, write_files
+from tests.support.repository.repositories import plan, write_files
 
 
 pytestmark = pytest.mark.usefixtures("work_tree")

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from memqos.reporting.rules.memory_manager import STAYS_DOWN
-from tests.support.examples import EXAMPLES, STATIC_CONFIG
-from tests.support.processes import POD_CGROUP, add_process
-from tests.support.program import CommandResult, memqos
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.docs.examples import EXAMPLES, STATIC_CONFIG
+from tests.support.kubelet.processes import POD_CGROUP, add_process
 
 
 STATE = "var/lib/kubelet/memory_manager_state"

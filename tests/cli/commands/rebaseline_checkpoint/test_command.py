@@ -16,12 +16,12 @@ from attrs import evolve
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE
 from memqos.memory_manager.checkpoint.encoder import encode_v1, encode_v2, encode_v3
 from memqos.memory_manager.checkpoint.loader import Format, LoadedCheckpoint, load
-from tests.support.checkpoint_command import kubelet_config, machine_info
-from tests.support.nodes import HEAD
-from tests.support.program import memqos, run_program
-from tests.support.releases import NEXT_RELEASE
-from tests.support.snippets import snippet
-from tests.support.vectors import Case, content, vectors
+from tests.support.commands.program import memqos, run_program
+from tests.support.docs.snippets import snippet
+from tests.support.inputs.releases import NEXT_RELEASE
+from tests.support.inputs.vectors import Case, content, vectors
+from tests.support.memory_manager.checkpoint_command import kubelet_config, machine_info
+from tests.support.memory_manager.nodes import HEAD
 
 
 EXAMPLES = Path(__file__).parents[4] / "examples" / "nodes"

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from memqos.adapters.node.memory import CHECKPOINT
-from tests.support.kubelet_files import make_node, repaired_checkpoint, static_config
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.kubelet.files import make_node, repaired_checkpoint, static_config
 
 
 type Fields = dict[str, Any]

@@ -6,10 +6,17 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cases import CASES
-from tests.support.fixes import first_fix, other_failures
-from tests.support.nodes import KUBELET, configure, copy_node, follow, resize, validate
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.fixes import first_fix, other_failures
+from tests.support.commands.program import memqos
+from tests.support.memory_manager.nodes import (
+    KUBELET,
+    configure,
+    copy_node,
+    follow,
+    resize,
+    validate,
+)
 
 
 @pytest.mark.parametrize(

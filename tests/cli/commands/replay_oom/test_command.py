@@ -9,9 +9,9 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from tests.support.oom_commands import STORM, config_file
-from tests.support.program import memqos
-from tests.support.screens import ROOT
+from tests.support.commands.program import memqos
+from tests.support.oom.commands import STORM, config_file
+from tests.support.paths import ROOT
 
 
 def test_recorded_storm_triggers_once() -> None:

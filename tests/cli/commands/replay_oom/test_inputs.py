@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.program import CommandResult, memqos
-from tests.support.talos_actions import action
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.oom.talos_actions import action
 
 
 ROOT = Path(__file__).parents[4]

@@ -11,9 +11,9 @@ from memqos.oom.config import parse_oom_config
 from memqos.oom.recording import replay
 from memqos.oom.replay_summary import summarize
 from memqos.oom.samples import Sample
-from tests.support.oom_commands import config_file
-from tests.support.program import memqos
-from tests.support.talos_actions import action
+from tests.support.commands.program import memqos
+from tests.support.oom.commands import config_file
+from tests.support.oom.talos_actions import action
 
 
 DOUBLED_WAIT = DEFAULT_TRIGGER.replace('"5s"', '"10s"')

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.boots import EXAMPLE
-from tests.support.examples import EXAMPLES
-from tests.support.input_formats import KUBELET_FORMATS
-from tests.support.kubelet_header import KUBELET_HEADER, KUBELET_TYPE
-from tests.support.nodes import configure
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.inputs.input_formats import KUBELET_FORMATS
+from tests.support.kubelet.header import KUBELET_HEADER, KUBELET_TYPE
+from tests.support.memory_manager.boots import EXAMPLE
+from tests.support.memory_manager.nodes import configure
 
 
 REJECTED = "FAIL: kubelet would reject this reservation under the Static policy.\n"

@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.support.cases import CASES
-from tests.support.nodes import copy_node
-from tests.support.program import memqos
-from tests.support.vectors import v3_text
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.inputs.vectors import v3_text
+from tests.support.memory_manager.nodes import copy_node
 
 
 @pytest.mark.parametrize(

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.kubelet_files import HEADER, make_node, static_config
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
+from tests.support.kubelet.files import HEADER, make_node, static_config
 
 
 @pytest.mark.parametrize("option", ["--pod-size=1Mi", "--kube-reserved=memory=100Mi"])

@@ -11,13 +11,13 @@ from typing import Any
 import pytest
 
 from memqos.memory_manager.reasons import Reason
-from tests.support.checkpoint_command import SEEN, inputs, settings
-from tests.support.examples import EXAMPLES
-from tests.support.fixes import first_fix
-from tests.support.kubelet_header import KUBELET_HEADER
-from tests.support.nodes import HEAD
-from tests.support.program import memqos
-from tests.support.vectors import Case, v3_text, vectors
+from tests.support.commands.fixes import first_fix
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.inputs.vectors import Case, v3_text, vectors
+from tests.support.kubelet.header import KUBELET_HEADER
+from tests.support.memory_manager.checkpoint_command import SEEN, inputs, settings
+from tests.support.memory_manager.nodes import HEAD
 
 
 ROOT = Path(__file__).parents[4]

@@ -22,9 +22,13 @@ from prometheus_client.parser import text_string_to_metric_families
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE
 from memqos.kubelet.validation.policy_options import option_error
 from memqos.memory_manager.checkpoint.encoder import encode_v3
-from tests.support import vectors as of
-from tests.support.boots import Boot, boots, configs
-from tests.support.checkpoint_command import (
+from tests.support.commands.program import CommandResult, memqos, run_program, validator
+from tests.support.inputs import vectors as of
+from tests.support.inputs.releases import NEXT_RELEASE
+from tests.support.inputs.vectors import Case
+from tests.support.kubelet.header import KUBELET_HEADER
+from tests.support.memory_manager.boots import Boot, boots, configs
+from tests.support.memory_manager.checkpoint_command import (
     COMMAND,
     MISSING_IOMEM,
     SEEN,
@@ -32,11 +36,7 @@ from tests.support.checkpoint_command import (
     inputs,
     settings,
 )
-from tests.support.kubelet_header import KUBELET_HEADER
-from tests.support.nodes import HEAD
-from tests.support.program import CommandResult, memqos, run_program, validator
-from tests.support.releases import NEXT_RELEASE
-from tests.support.vectors import Case
+from tests.support.memory_manager.nodes import HEAD
 
 
 TOLERANCE_METRIC = "kubelet_memory_manager_drift_tolerance_bytes"

@@ -12,8 +12,9 @@ from attrs import evolve
 from memqos.memory_manager.policy.config import placeholder_machine
 from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.prediction import predict_startup
-from tests.support.fixes import other_failures
-from tests.support.nodes import (
+from tests.support.commands.fixes import other_failures
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.memory_manager.nodes import (
     ACTIVE_SWAP,
     FRACTION,
     HEAD,
@@ -25,7 +26,6 @@ from tests.support.nodes import (
     validate,
     write_files,
 )
-from tests.support.program import CommandResult, memqos
 
 
 #: The reservation of the admission case, for a kubelet without an eviction threshold.

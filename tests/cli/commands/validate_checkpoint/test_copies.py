@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.program import memqos
+from tests.support.commands.program import memqos
 
 
 ROOT = Path(__file__).parents[4]

@@ -8,11 +8,18 @@ from typing import Any
 
 import pytest
 
-from tests.support.cases import CASES
-from tests.support.installations import HEALTHY, START, UNIT, kubeadm_deb, service, write_node
-from tests.support.nodes import configure, resize, validate, write_files
-from tests.support.program import memqos
-from tests.support.screens import ROOT
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.kubelet.installations import (
+    HEALTHY,
+    START,
+    UNIT,
+    kubeadm_deb,
+    service,
+    write_node,
+)
+from tests.support.memory_manager.nodes import configure, resize, validate, write_files
+from tests.support.paths import ROOT
 
 
 MIB = 1 << 20

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.fixes import first_fix
-from tests.support.program import memqos
+from tests.support.commands.fixes import first_fix
+from tests.support.commands.program import memqos
 
 
 ROOT = Path(__file__).parents[4]

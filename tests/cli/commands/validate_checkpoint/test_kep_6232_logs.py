@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cases import CASES
-from tests.support.program import memqos
-from tests.support.vectors import VECTORS_DIR
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.inputs.vectors import VECTORS_DIR
 
 
 def lines_of(case: str) -> list[str]:

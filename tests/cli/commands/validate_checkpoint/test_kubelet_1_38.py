@@ -9,12 +9,12 @@ import pytest
 import yaml
 
 from memqos.base.versions import LAST_WITHOUT_KEP_6232, NEWEST_KUBELET, Feature, kubelet_has
-from tests.support.cases import CASES
-from tests.support.fixes import first_fix
-from tests.support.kubelet_1_38 import DRIFT_GATE, configure, run
-from tests.support.nodes import GATE_WITHOUT_VERSION
-from tests.support.program import memqos
-from tests.support.releases import NEXT_RELEASE
+from tests.support.commands.cases import CASES
+from tests.support.commands.fixes import first_fix
+from tests.support.commands.program import memqos
+from tests.support.inputs.releases import NEXT_RELEASE
+from tests.support.kubelet.version_1_38 import DRIFT_GATE, configure, run
+from tests.support.memory_manager.nodes import GATE_WITHOUT_VERSION
 
 
 EXAMPLES = Path(__file__).parents[4] / "examples"

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cases import CASES
-from tests.support.nodes import KUBELET
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.memory_manager.nodes import KUBELET
 
 
 NODES = CASES / "validate-checkpoint"

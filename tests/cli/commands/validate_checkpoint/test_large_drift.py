@@ -8,10 +8,17 @@ import pytest
 from memqos import validate_checkpoint
 from memqos.adapters.node.records import VERSION_RECORD
 from memqos.memory_manager.reasons import SIZE_DIFFERS
-from tests.support.nodes import configure, copy_node, follow, resize, validate, write_files
-from tests.support.program import memqos
-from tests.support.releases import NEXT_RELEASE
-from tests.support.static_node import GIB, MIB, machine, static_node
+from tests.support.commands.program import memqos
+from tests.support.inputs.releases import NEXT_RELEASE
+from tests.support.memory_manager.nodes import (
+    configure,
+    copy_node,
+    follow,
+    resize,
+    validate,
+    write_files,
+)
+from tests.support.memory_manager.static_node import GIB, MIB, machine, static_node
 
 
 #: The automatic tolerance of the node's 44Mi kernel.

@@ -10,9 +10,9 @@ import pytest
 
 from memqos.adapters.fs import file_kinds, inputs
 from memqos.adapters.node.checkpoint import named_input, state_files
-from tests.support.cases import CASES, check_step, load_case
-from tests.support.long_logs import partly_reversed_journal
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES, check_step, load_case
+from tests.support.commands.program import memqos
+from tests.support.inputs.long_logs import partly_reversed_journal
 
 
 ROOT = Path(__file__).parents[4]

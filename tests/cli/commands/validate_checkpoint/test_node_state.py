@@ -9,10 +9,11 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.support.cases import CASES
-from tests.support.examples import EXAMPLES
-from tests.support.fixes import first_fix, fixes, other_failures
-from tests.support.nodes import (
+from tests.support.commands.cases import CASES
+from tests.support.commands.fixes import first_fix, fixes, other_failures
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
+from tests.support.memory_manager.nodes import (
     ACTIVE_SWAP,
     FRACTION,
     KUBELET,
@@ -26,7 +27,6 @@ from tests.support.nodes import (
     validate,
     write_files,
 )
-from tests.support.program import memqos
 
 
 RUNNING_PODS = CASES / "validate-checkpoint/static-switch-with-running-pods/node"

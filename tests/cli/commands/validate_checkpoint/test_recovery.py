@@ -13,11 +13,11 @@ from memqos.adapters import validate_node
 from memqos.adapters.node.checkpoint.reader import read_validation_input
 from memqos.adapters.node.kubelet.service.state import REBASELINED
 from memqos.memory_manager.startup.validate import with_new_checkpoint
-from tests.support.archives import extract_archive
-from tests.support.cases import CASES
-from tests.support.fixes import first_fix
-from tests.support.kubelet_1_38 import DRIFT_GATE, configure, run
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.fixes import first_fix
+from tests.support.commands.program import memqos
+from tests.support.inputs.archives import extract_archive
+from tests.support.kubelet.version_1_38 import DRIFT_GATE, configure, run
 
 
 pytestmark = pytest.mark.usefixtures("as_root", "workstation")

@@ -6,9 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cases import CASES
-from tests.support.fixes import first_fix
-from tests.support.installations import (
+from tests.support.commands.cases import CASES
+from tests.support.commands.fixes import first_fix
+from tests.support.commands.program import memqos
+from tests.support.kubelet.installations import (
     CONFIG,
     DELETED,
     FLAGS,
@@ -28,8 +29,7 @@ from tests.support.installations import (
     service,
     write_node,
 )
-from tests.support.nodes import configure, validate, write_files
-from tests.support.program import memqos
+from tests.support.memory_manager.nodes import configure, validate, write_files
 
 
 RELOAD = "daemon-reload"

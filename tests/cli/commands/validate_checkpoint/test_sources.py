@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.examples import EXAMPLES
-from tests.support.permissions import unreadable
-from tests.support.program import memqos
+from tests.support.commands.permissions import unreadable
+from tests.support.commands.program import memqos
+from tests.support.docs.examples import EXAMPLES
 
 
 REPORTS = Path(__file__).parents[3] / "data" / "reports"

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.node.records import HIERARCHY_RECORD
-from tests.support import installations as nodes
-from tests.support.cases import CASES
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.kubelet import installations as nodes
 
 
 pytestmark = pytest.mark.usefixtures("as_root", "workstation")

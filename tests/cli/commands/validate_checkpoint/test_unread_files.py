@@ -10,8 +10,9 @@ import pytest
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.kubelet.sources.selection import next_sources
 from memqos.errors import MemqosError
-from tests.support.cases import CASES
-from tests.support.installations import (
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.kubelet.installations import (
     CONFIG,
     FIELDS,
     FLAGS,
@@ -22,8 +23,7 @@ from tests.support.installations import (
     variable,
     write_node,
 )
-from tests.support.nodes import resize, write_files
-from tests.support.program import memqos
+from tests.support.memory_manager.nodes import resize, write_files
 
 
 ROOT = CASES.parents[2]

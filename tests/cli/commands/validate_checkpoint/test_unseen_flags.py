@@ -4,9 +4,9 @@ import shutil
 
 import pytest
 
-from tests.support.cases import CASES
-from tests.support.nodes import ACTIVE_SWAP, KUBELET, resize, validate, write_files
-from tests.support.program import memqos
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.memory_manager.nodes import ACTIVE_SWAP, KUBELET, resize, validate, write_files
 
 
 CASE = CASES / "validate-checkpoint/flags-of-the-node-are-unseen"

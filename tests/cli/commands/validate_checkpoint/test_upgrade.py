@@ -8,9 +8,9 @@ import pytest
 
 from memqos.adapters import rebaseline_node, validate_node
 from memqos.base.versions import NEWEST_KUBELET
-from tests.support.cases import CASES
-from tests.support.program import memqos
-from tests.support.releases import NEXT_RELEASE
+from tests.support.commands.cases import CASES
+from tests.support.commands.program import memqos
+from tests.support.inputs.releases import NEXT_RELEASE
 
 
 @pytest.mark.parametrize(

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.fixes import first_fix
-from tests.support.frame import check_frame
-from tests.support.program import memqos
+from tests.support.commands.fixes import first_fix
+from tests.support.commands.frame import check_frame
+from tests.support.commands.program import memqos
 
 
 @pytest.fixture(autouse=True)

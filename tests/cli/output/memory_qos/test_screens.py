@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cgroups import MIB, write_tree
-from tests.support.kubelet_header import KUBELET_HEADER
-from tests.support.plan_command import deployment, memory, plan, pod, stream
-from tests.support.program import CommandResult, memqos
+from tests.support.commands.program import CommandResult, memqos
+from tests.support.kubelet.header import KUBELET_HEADER
+from tests.support.memory_qos.cgroups import MIB, write_tree
+from tests.support.memory_qos.plan_command import deployment, memory, plan, pod, stream
 
 
 EXAMPLES = Path(__file__).parents[4] / "examples" / "ci"

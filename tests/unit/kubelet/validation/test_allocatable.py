@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from memqos.kubelet.validation.allocatable import enforceable_keys, qos_reserved_errors
-from tests.support.plans import SYSTEM
-from tests.support.rejections import config_of, corrections
+from tests.support.kubelet.rejections import config_of, corrections
+from tests.support.memory_qos.plans import SYSTEM
 
 
 @pytest.mark.parametrize(

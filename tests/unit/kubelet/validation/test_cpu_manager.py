@@ -10,7 +10,7 @@ from memqos.kubelet.validation.cpu_manager import (
     infer_reserved_cpu,
     reserved_cpu_count,
 )
-from tests.support.rejections import config_of, corrections
+from tests.support.kubelet.rejections import config_of, corrections
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ import pytest
 from memqos.kubelet.faults import FlagFault, FlagProblem
 from memqos.kubelet.validation.decoding import decode_errors
 from memqos.reporting.findings import Location
-from tests.support.rejections import config_of
+from tests.support.kubelet.rejections import config_of
 
 
 UNIT = "/etc/systemd/system/kubelet.service"

@@ -3,7 +3,7 @@
 import pytest
 
 from memqos.kubelet.validation.eviction import eviction_errors
-from tests.support.rejections import config_of, corrections
+from tests.support.kubelet.rejections import config_of, corrections
 
 
 MEMORY, MISSPELLED, DISK = "memory.available", "memory.avaliable", "nodefs.available"

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from memqos.kubelet.validation import validate_config
-from tests.support.plans import OFF, ON, TIERED
-from tests.support.rejections import config_of, corrections
+from tests.support.kubelet.rejections import config_of, corrections
+from tests.support.memory_qos.plans import OFF, ON, TIERED
 
 
 POLICY = "memoryReservationPolicy"

@@ -6,8 +6,8 @@ import pytest
 
 from memqos.kubelet.validation import misspellings, validate_config
 from memqos.kubelet.validation.review import Hardware, numa_limit_errors, review_config
-from tests.support.plans import ALIGNED, STATIC
-from tests.support.rejections import config_of, reserved_memory
+from tests.support.kubelet.rejections import config_of, reserved_memory
+from tests.support.memory_qos.plans import ALIGNED, STATIC
 
 
 @pytest.mark.parametrize(("settings", "codes"), [(STATIC, ["numa-node-limit"]), ({}, [])])

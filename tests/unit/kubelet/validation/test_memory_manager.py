@@ -11,8 +11,8 @@ from memqos.kubelet.validation.memory_manager import (
     static_policy_uncertainty,
 )
 from memqos.kubelet.validation.review import Hardware, review_config
-from tests.support.plans import STATIC
-from tests.support.rejections import config_of, corrections, reserved_memory
+from tests.support.kubelet.rejections import config_of, corrections, reserved_memory
+from tests.support.memory_qos.plans import STATIC
 
 
 GIB = 1 << 30

@@ -7,8 +7,8 @@ from memqos.kubelet.validation.node import (
     cgroup_v1_errors,
     systemd_driver_errors,
 )
-from tests.support.plans import SWAP, SYSTEM
-from tests.support.rejections import config_of, corrections
+from tests.support.kubelet.rejections import config_of, corrections
+from tests.support.memory_qos.plans import SWAP, SYSTEM
 
 
 @pytest.mark.parametrize("is_partial", [False, True])

@@ -6,8 +6,8 @@ import pytest
 
 from memqos.kubelet.validation.policy_options import repair_options
 from memqos.kubelet.validation.review import review_config
-from tests.support.plans import STATIC
-from tests.support.rejections import config_of
+from tests.support.kubelet.rejections import config_of
+from tests.support.memory_qos.plans import STATIC
 
 
 FIELD = "memoryManagerPolicyOptions"

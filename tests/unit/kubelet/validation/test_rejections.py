@@ -14,8 +14,8 @@ from memqos.kubelet.validation.rejections import (
 from memqos.kubelet.validation.review import combine_stages
 from memqos.reporting.report import Report
 from memqos.reporting.rules.kubelet import RESERVATION_INVALID
-from tests.support.plans import STATIC
-from tests.support.rejections import config_of
+from tests.support.kubelet.rejections import config_of
+from tests.support.memory_qos.plans import STATIC
 
 
 @pytest.mark.parametrize(

@@ -10,8 +10,8 @@ from memqos.kubelet.validation.rejections import placeholder_fields
 from memqos.manifests.node import resolve_node
 from memqos.reporting.advice import edited_fields
 from memqos.reporting.report import Report
-from tests.support.rejections import config_of, reserved_memory
-from tests.support.static_node import GIB, static_node
+from tests.support.kubelet.rejections import config_of, reserved_memory
+from tests.support.memory_manager.static_node import GIB, static_node
 
 
 NODE = NodeFacts(

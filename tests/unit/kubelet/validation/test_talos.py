@@ -7,8 +7,8 @@ import pytest
 from memqos.base.versions import NEWEST_KUBELET
 from memqos.kubelet.sources.settings.talos_patch import DELETE
 from memqos.kubelet.validation.talos import receives_options, talos_errors, talos_warnings
-from tests.support.plans import TIERED
-from tests.support.rejections import config_of
+from tests.support.kubelet.rejections import config_of
+from tests.support.memory_qos.plans import TIERED
 
 
 TALOS_1_12 = (1, 12, 0)  # built with Kubernetes 1.35, which lacks memoryReservationPolicy

@@ -6,8 +6,8 @@ import pytest
 
 from memqos.kubelet.validation import validate_config
 from memqos.kubelet.validation.topology import numa_limit_error, topology_errors
-from tests.support.plans import ALIGNED
-from tests.support.rejections import config_of, corrections
+from tests.support.kubelet.rejections import config_of, corrections
+from tests.support.memory_qos.plans import ALIGNED
 
 
 POLICY, OPTIONS = "topologyManagerPolicy", "topologyManagerPolicyOptions"

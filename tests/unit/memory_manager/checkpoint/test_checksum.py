@@ -13,7 +13,7 @@ from memqos.memory_manager.checkpoint.checksum import (
 from memqos.memory_manager.checkpoint.decoder import decode
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, load
 from memqos.memory_manager.state import CheckpointContent
-from tests.support.vectors import Case, checksum_bytes, named
+from tests.support.inputs.vectors import Case, checksum_bytes, named
 
 
 @pytest.mark.parametrize("case", [p for p in named("checksum") if "dump" in p.values[0]])

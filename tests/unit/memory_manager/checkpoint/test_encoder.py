@@ -6,7 +6,7 @@ import pytest
 
 from memqos.memory_manager.checkpoint.encoder import encode_v1, encode_v2, encode_v3
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, load
-from tests.support.vectors import Case, checksum_bytes, vectors
+from tests.support.inputs.vectors import Case, checksum_bytes, vectors
 
 
 WRITTEN = [

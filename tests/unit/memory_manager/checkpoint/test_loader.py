@@ -16,7 +16,7 @@ from memqos.memory_manager.checkpoint.loader import (
     load,
 )
 from memqos.memory_manager.state import Block, CheckpointContent, MemoryTable, NUMANodeState
-from tests.support.vectors import Case, checksum_bytes, fnv1a, named
+from tests.support.inputs.vectors import Case, checksum_bytes, fnv1a, named
 
 
 MINORS = {"1.37+": (37, 38, 99), "1.36": (36,), "<=1.35": (21, 35)}

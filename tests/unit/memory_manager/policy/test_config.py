@@ -20,8 +20,8 @@ from memqos.memory_manager.policy.config import (
 from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.state import MemoryTable, NUMANodeState
-from tests.support.static_node import GIB, kubelet_config, reserved_memory
-from tests.support.vectors import Case, vectors
+from tests.support.inputs.vectors import Case, vectors
+from tests.support.memory_manager.static_node import GIB, kubelet_config, reserved_memory
 
 
 @pytest.mark.parametrize("case", vectors("quantity"), ids=lambda case: repr(case["text"]))

@@ -4,7 +4,7 @@ import pytest
 
 from memqos.memory_manager.policy.allocation import summarize_allocation
 from memqos.memory_manager.policy.numa_admission import admit_container
-from tests.support.static_node import GIB, static_node
+from tests.support.memory_manager.static_node import GIB, static_node
 
 
 @pytest.mark.parametrize(

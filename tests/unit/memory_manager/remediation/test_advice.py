@@ -15,7 +15,7 @@ from memqos.memory_manager.remediation.remedy import Action
 from memqos.memory_manager.remediation.steps import plan_steps
 from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.prediction import predict_startup
-from tests.support import vectors as of
+from tests.support.inputs import vectors as of
 
 
 AMOUNTS = ("1Gi", "0", "-1Mi", "5%", "101%", "x", "", "100Mi", "1e3", "0.5", "993Mi")

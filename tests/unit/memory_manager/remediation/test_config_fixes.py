@@ -11,7 +11,8 @@ from memqos.memory_manager.remediation.config_fixes import repair_config
 from memqos.memory_manager.remediation.partial_remedies import explain_reservation
 from memqos.memory_manager.remediation.resets import loses_pinning
 from memqos.memory_manager.startup.inputs import with_coverage
-from tests.support.static_node import (
+from tests.support.inputs.vectors import v3_text
+from tests.support.memory_manager.static_node import (
     GIB,
     MIB,
     checkpoint,
@@ -20,7 +21,6 @@ from tests.support.static_node import (
     reserved_memory,
     static_node,
 )
-from tests.support.vectors import v3_text
 
 
 HUGEPAGES = "hugepages-2Mi"

@@ -13,7 +13,7 @@ from memqos.memory_manager.remediation.numa_split import (
     reservable_memory,
     split_reservation,
 )
-from tests.support.static_node import GIB, IOMEM, MIB, machine, reserved_memory
+from tests.support.memory_manager.static_node import GIB, IOMEM, MIB, machine, reserved_memory
 
 
 HUGEPAGES = "hugepages-2Mi"

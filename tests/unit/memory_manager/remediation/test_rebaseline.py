@@ -26,7 +26,8 @@ from memqos.memory_manager.remediation.remedy import Action
 from memqos.memory_manager.reports.validation import validate_checkpoint
 from memqos.memory_manager.startup.inputs import with_coverage
 from memqos.memory_manager.state import CheckpointContent
-from tests.support.static_node import (
+from tests.support.inputs.vectors import content, v3_text
+from tests.support.memory_manager.static_node import (
     GIB,
     MIB,
     checkpoint,
@@ -35,7 +36,6 @@ from tests.support.static_node import (
     static_node,
     vector_node,
 )
-from tests.support.vectors import content, v3_text
 
 
 DRIFTED = machine((-40 * MIB, 0))

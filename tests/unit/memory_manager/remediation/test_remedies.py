@@ -17,7 +17,8 @@ from memqos.memory_manager.startup.inputs import ValidationInput, with_coverage
 from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.reporting.advice import AdviceType
 from memqos.reporting.missing_inputs import MissingInput
-from tests.support.static_node import (
+from tests.support.inputs.vectors import v3_text
+from tests.support.memory_manager.static_node import (
     GIB,
     IOMEM,
     MIB,
@@ -27,7 +28,6 @@ from tests.support.static_node import (
     static_node,
     vector_node,
 )
-from tests.support.vectors import v3_text
 
 
 MEMORY, CPU = "memory_manager_state", "cpu_manager_state"

@@ -11,7 +11,7 @@ from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode, p
 from memqos.memory_manager.remediation.reserved_memory import keep_reservation, propose_reservation
 from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.prediction import predict_startup
-from tests.support.static_node import static_node
+from tests.support.memory_manager.static_node import static_node
 
 
 MIB = 1024 * 1024

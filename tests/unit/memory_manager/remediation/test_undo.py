@@ -16,8 +16,14 @@ from memqos.memory_manager.startup.inputs import with_coverage
 from memqos.placement.site import ConfigFiles, Site
 from memqos.placement.undo import place_undo
 from memqos.reporting.advice import Undo, fix
-from tests.support.static_node import GIB, MIB, machine, reserved_memory, static_node
-from tests.support.vectors import v3_text
+from tests.support.inputs.vectors import v3_text
+from tests.support.memory_manager.static_node import (
+    GIB,
+    MIB,
+    machine,
+    reserved_memory,
+    static_node,
+)
 
 
 POLICY_NONE = {"memoryManagerPolicy": "None"}

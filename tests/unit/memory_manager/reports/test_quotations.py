@@ -7,8 +7,14 @@ import pytest
 from memqos.memory_manager.reports.kubelet_log import explain_startup_log
 from memqos.memory_manager.reports.node_context import NodeContext
 from memqos.memory_manager.reports.validation import report_log, validate_checkpoint
-from tests.support.static_node import GIB, checkpoint, machine, reserved_memory, static_node
-from tests.support.vectors import v3_text
+from tests.support.inputs.vectors import v3_text
+from tests.support.memory_manager.static_node import (
+    GIB,
+    checkpoint,
+    machine,
+    reserved_memory,
+    static_node,
+)
 
 
 def first_message(fields: Any = None, **changes: Any) -> str:

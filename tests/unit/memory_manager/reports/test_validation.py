@@ -10,7 +10,13 @@ from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.reporting.advice import edited_fields
 from memqos.reporting.findings import Note
 from memqos.reporting.missing_inputs import MissingInput
-from tests.support.static_node import GIB, MIB, machine, reserved_memory, static_node
+from tests.support.memory_manager.static_node import (
+    GIB,
+    MIB,
+    machine,
+    reserved_memory,
+    static_node,
+)
 
 
 @pytest.mark.parametrize("tolerance", [None, "auto"])

@@ -5,7 +5,7 @@ import pytest
 from memqos.core import parse_iomem
 from memqos.memory_manager.policy.result import NodeDrift
 from memqos.memory_manager.startup.drift_cause import explain_drift, is_crash_kernel_loss
-from tests.support.static_node import GIB, IOMEM, MIB
+from tests.support.memory_manager.static_node import GIB, IOMEM, MIB
 
 
 CRASH_KERNEL_512MI = "4f000000-6effffff : Crash kernel\n"

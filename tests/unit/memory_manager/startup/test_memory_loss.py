@@ -5,7 +5,7 @@ import pytest
 from memqos.core import KernelImage, parse_iomem
 from memqos.memory_manager.startup.memory_loss import cumulative_loss, memory_loss_warnings
 from memqos.memory_manager.startup.validate import with_new_checkpoint
-from tests.support.static_node import MIB, machine, static_node
+from tests.support.memory_manager.static_node import MIB, machine, static_node
 
 
 #: 44Mi, so the automatic tolerance is 108Mi.

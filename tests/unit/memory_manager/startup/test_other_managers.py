@@ -16,8 +16,8 @@ from memqos.memory_manager.startup.other_managers import (
 from memqos.reporting.advice import edited_fields
 from memqos.reporting.findings import Finding, Note
 from memqos.reporting.missing_inputs import SkippedCheck
-from tests.support.static_node import kubelet_config
-from tests.support.vectors import v3_text
+from tests.support.inputs.vectors import v3_text
+from tests.support.memory_manager.static_node import kubelet_config
 
 
 DEFAULTS = kubelet_config({})

@@ -24,7 +24,8 @@ from memqos.memory_manager.startup.reading import fails_on_any_machine
 from memqos.memory_manager.startup.validate import evaluate, hidden_excess
 from memqos.reporting.findings import Note
 from memqos.reporting.missing_inputs import MissingInput, MissingInputError
-from tests.support.static_node import (
+from tests.support.inputs.vectors import content, v3_text
+from tests.support.memory_manager.static_node import (
     GIB,
     MIB,
     checkpoint,
@@ -33,7 +34,6 @@ from tests.support.static_node import (
     reserved_memory,
     static_node,
 )
-from tests.support.vectors import content, v3_text
 
 
 STATIC_STATE = encode_v3(content(checkpoint())).encode()

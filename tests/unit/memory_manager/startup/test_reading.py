@@ -11,7 +11,7 @@ from memqos.memory_manager.startup.inputs import with_coverage
 from memqos.memory_manager.startup.prediction import OtherMachineError
 from memqos.memory_manager.startup.reading import NodeReading, assess, assess_reservation
 from memqos.reporting.findings import Note
-from tests.support.static_node import machine, static_node
+from tests.support.memory_manager.static_node import machine, static_node
 
 
 EXAMPLE = Path(__file__).parents[4] / "examples/kep-6232"

@@ -6,7 +6,7 @@ import pytest
 
 from memqos.kubelet.faults import FlagFault, FlagProblem
 from memqos.memory_manager.startup.unrelated_errors import correct_unrelated
-from tests.support.static_node import kubelet_config, reserved_memory
+from tests.support.memory_manager.static_node import kubelet_config, reserved_memory
 
 
 @pytest.mark.parametrize(

@@ -34,9 +34,9 @@ from memqos.memory_manager.state import (
     MemoryTable,
     NUMANodeState,
 )
-from tests.support import vectors as of
-from tests.support.static_node import kubelet_config, static_node
-from tests.support.vectors import Case, named, vectors
+from tests.support.inputs import vectors as of
+from tests.support.inputs.vectors import Case, named, vectors
+from tests.support.memory_manager.static_node import kubelet_config, static_node
 
 
 GI = 2**30

@@ -14,7 +14,7 @@ from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.memory_qos.audit.auditor import audit_cgroups, draft_audit
 from memqos.memory_qos.audit.result import Audit
-from tests.support.audit_trees import ID, MIB, tree
+from tests.support.memory_qos.audit_trees import ID, MIB, tree
 
 
 TIERED = KubeletConfig(memory_reservation_policy="TieredReservation")

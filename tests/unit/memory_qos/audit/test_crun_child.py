@@ -7,7 +7,7 @@ from memqos.memory_qos.audit.event_checks import event_findings
 from memqos.memory_qos.audit.events import CgroupState, EventDelta, Window, join_crun_deltas
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import Severity
-from tests.support.audit_trees import (
+from tests.support.memory_qos.audit_trees import (
     BURSTABLE,
     BURSTABLE_POD,
     ID,
@@ -18,8 +18,8 @@ from tests.support.audit_trees import (
     running_pod,
     throttled,
 )
-from tests.support.audit_trees import BURSTABLE_CONTAINER as SCOPE
-from tests.support.plans import OFF
+from tests.support.memory_qos.audit_trees import BURSTABLE_CONTAINER as SCOPE
+from tests.support.memory_qos.plans import OFF
 
 
 CHILD = f"{SCOPE}/container"

@@ -11,7 +11,7 @@ from memqos.memory_qos.audit.events import CounterSample, EventDelta, Window, ev
 from memqos.reporting.advice import Advice
 from memqos.reporting.cautions import REQUEST_FOLLOWS_LIMIT
 from memqos.reporting.findings import expand_findings
-from tests.support.audit_trees import BURSTABLE, CONTAINER, MIB, POD
+from tests.support.memory_qos.audit_trees import BURSTABLE, CONTAINER, MIB, POD
 
 
 THROTTLED = {"throttled": "warning"}

@@ -12,7 +12,7 @@ from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.audit.auditor import audit_cgroups
 from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
 from memqos.reporting.missing_inputs import MissingInput
-from tests.support.audit_trees import (
+from tests.support.memory_qos.audit_trees import (
     BURSTABLE,
     BURSTABLE_POD,
     CONTAINER,
@@ -33,7 +33,7 @@ from tests.support.audit_trees import (
     tree,
     usage,
 )
-from tests.support.plans import STATIC, device_status
+from tests.support.memory_qos.plans import STATIC, device_status
 
 
 READINGS = json.loads(

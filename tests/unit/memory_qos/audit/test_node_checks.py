@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.audit_trees import (
+from tests.support.memory_qos.audit_trees import (
     BURSTABLE_CONTAINER,
     CONTAINER,
     ID,
@@ -18,7 +18,7 @@ from tests.support.audit_trees import (
     throttled,
     usage,
 )
-from tests.support.plans import FACTOR
+from tests.support.memory_qos.plans import FACTOR
 
 
 @pytest.mark.parametrize(("stall", "severity"), [(0, "warning"), (1, "warning"), (7, "error")])

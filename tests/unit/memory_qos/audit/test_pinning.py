@@ -7,7 +7,7 @@ import pytest
 from memqos.memory_qos.audit.pinning import NUMAAssignments
 from memqos.memory_qos.hierarchy import name_cgroups
 from memqos.reporting.missing_inputs import MissingInput
-from tests.support.audit_trees import (
+from tests.support.memory_qos.audit_trees import (
     BURSTABLE,
     CONTAINER,
     ID,
@@ -23,7 +23,7 @@ from tests.support.audit_trees import (
     skipped,
     usage,
 )
-from tests.support.plans import STATIC
+from tests.support.memory_qos.plans import STATIC
 
 
 @pytest.mark.parametrize(

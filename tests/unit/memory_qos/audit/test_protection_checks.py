@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from memqos.memory_qos.audit.value_checks import LEFTOVERS
-from tests.support.audit_trees import (
+from tests.support.memory_qos.audit_trees import (
     BURSTABLE,
     BURSTABLE_CONTAINER,
     BURSTABLE_POD,
@@ -25,7 +25,7 @@ from tests.support.audit_trees import (
     running_pod,
     usage,
 )
-from tests.support.plans import OFF, ON, TIERED
+from tests.support.memory_qos.plans import OFF, ON, TIERED
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import pytest
 
 from memqos.reporting.advice import AdviceType
 from memqos.reporting.missing_inputs import MissingInput
-from tests.support.audit_trees import (
+from tests.support.memory_qos.audit_trees import (
     BURSTABLE,
     BURSTABLE_CONTAINER,
     BURSTABLE_POD,
@@ -25,7 +25,7 @@ from tests.support.audit_trees import (
     throttled,
     usage,
 )
-from tests.support.plans import FACTOR, OFF, ON
+from tests.support.memory_qos.plans import FACTOR, OFF, ON
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.audit.auditor import draft_audit
 from memqos.reporting.findings import Finding, expand_findings
-from tests.support.audit_trees import (
+from tests.support.memory_qos.audit_trees import (
     BURSTABLE_CONTAINER,
     BURSTABLE_POD,
     ID,
@@ -26,7 +26,7 @@ from tests.support.audit_trees import (
     running_pod,
     tree,
 )
-from tests.support.plans import FACTOR, OFF, ON, SWAP, TIERED, pod, resources
+from tests.support.memory_qos.plans import FACTOR, OFF, ON, SWAP, TIERED, pod, resources
 
 
 BURSTABLE = "/kubepods/burstable"

@@ -17,8 +17,8 @@ from memqos.manifests.tracing.templates import NamedPaths, Template
 from memqos.memory_qos.plan.amount_checks import check_amounts
 from memqos.memory_qos.plan.targets import plan_targets
 from memqos.reporting.findings import Finding
-from tests.support.plans import TIERED, V1, edits, planned
-from tests.support.repositories import deployment
+from tests.support.memory_qos.plans import TIERED, V1, edits, planned
+from tests.support.repository.repositories import deployment
 
 
 EQUAL = "{requests: {memory: 1Gi}, limits: {memory: 1Gi}}"

@@ -8,7 +8,7 @@ from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.plan.diff import behavior_change
 from memqos.memory_qos.plan.planner import draft_plan
-from tests.support.plans import planned
+from tests.support.memory_qos.plans import planned
 
 
 ONLY_DISK = {"evictionHard": {"nodefs.available": "10%"}}

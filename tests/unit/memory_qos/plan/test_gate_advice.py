@@ -9,7 +9,7 @@ from memqos.kubelet.sources.files.loader import as_config
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.plan.choices import Choices
 from memqos.memory_qos.plan.targets import ProposedChange, plan_targets
-from tests.support.plans import OFF, TIERED
+from tests.support.memory_qos.plans import OFF, TIERED
 
 
 FACTOR = {"memoryThrottlingFactor": 0.8}

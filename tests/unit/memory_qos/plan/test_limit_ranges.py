@@ -9,7 +9,7 @@ from memqos import parse_manifests, plan_cgroups
 from memqos.memory_qos.plan.pod_edits import container_ref, resize
 from memqos.reporting.findings import Finding, expand_findings
 from memqos.reporting.resize import RAISE_LIMIT
-from tests.support.plans import FACTOR, GUARANTEED, TIERED, edits, pod, resources
+from tests.support.memory_qos.plans import FACTOR, GUARANTEED, TIERED, edits, pod, resources
 
 
 RANGE = "LimitRange/default/sizes"

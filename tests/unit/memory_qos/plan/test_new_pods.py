@@ -9,7 +9,7 @@ from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.hierarchy import pods_of_node
 from memqos.memory_qos.inputs import pods_to_audit
 from memqos.reporting.report import Status
-from tests.support.plans import TIERED, pod, resources
+from tests.support.memory_qos.plans import TIERED, pod, resources
 
 
 NODE = NodeFacts(name="worker-1", capacity_bytes=16 << 30)

@@ -6,7 +6,7 @@ import pytest
 from attrs import evolve
 
 from memqos.memory_qos.plan.node_checks import node_findings, startup_errors
-from tests.support.plans import (
+from tests.support.memory_qos.plans import (
     DRA,
     FACTOR,
     SLICE,

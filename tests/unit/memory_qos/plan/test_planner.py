@@ -15,7 +15,7 @@ from memqos.memory_qos.plan.pipeline import plan_cgroups
 from memqos.memory_qos.plan.planner import draft_plan
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules.memory_qos import PLAN
-from tests.support.plans import (
+from tests.support.memory_qos.plans import (
     CASES,
     CHANGES,
     FACTOR,

@@ -12,7 +12,7 @@ from memqos.memory_qos.plan.min_advice import node_wide_fix
 from memqos.placement.site import site_of
 from memqos.placement.steps import place_advice
 from memqos.reporting.advice import fix
-from tests.support.plans import (
+from tests.support.memory_qos.plans import (
     DRA,
     FACTOR,
     ON,

@@ -8,7 +8,7 @@ import yaml
 
 from memqos import Status, parse_kubelet, plan_cgroups
 from memqos.errors import InputError
-from tests.support.cases import CASES
+from tests.support.commands.cases import CASES
 
 
 CASE = CASES / "validate-checkpoint/talos-generated-reservation"

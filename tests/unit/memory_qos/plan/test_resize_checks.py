@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.plans import findings, pod, resources
+from tests.support.memory_qos.plans import findings, pod, resources
 
 
 CURRENT = resources("1Gi", "2Gi")

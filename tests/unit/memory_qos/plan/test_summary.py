@@ -13,7 +13,7 @@ from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.pipeline import filter_plan
 from memqos.memory_qos.plan.targets import ProposedChange, plan_targets
 from memqos.reporting.suppressions import ANNOTATIONS
-from tests.support.plans import FACTOR, GUARANTEED, PLAIN, SMALL, TIERED, pod, resources
+from tests.support.memory_qos.plans import FACTOR, GUARANTEED, PLAIN, SMALL, TIERED, pod, resources
 
 
 HALF = {"memoryThrottlingFactor": 0.5}

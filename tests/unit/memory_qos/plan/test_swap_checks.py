@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.plans import FACTOR, SWAP, findings, pod, resources
+from tests.support.memory_qos.plans import FACTOR, SWAP, findings, pod, resources
 
 
 GIB = 1 << 30

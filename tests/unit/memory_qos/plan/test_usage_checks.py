@@ -9,7 +9,7 @@ from attrs import evolve
 from memqos.memory_qos.model import Plan, UsagePreview
 from memqos.memory_qos.plan.usage import NodeUsage, Usage
 from memqos.memory_qos.plan.usage_checks import NO_TMPFS, preview_usage, throttling_targets
-from tests.support.plans import (
+from tests.support.memory_qos.plans import (
     DRA,
     GUARANTEED,
     ON,

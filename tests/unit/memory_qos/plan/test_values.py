@@ -8,7 +8,7 @@ from memqos.kubelet.config import parse_kubelet_config, with_source
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.config import resolve_config
 from memqos.memory_qos.plan.values import node_after_change, node_allocatable, plan_files
-from tests.support.plans import (
+from tests.support.memory_qos.plans import (
     FACTOR,
     GUARANTEED,
     OFF,

@@ -23,7 +23,7 @@ from memqos.repository.output.outcome import Outcome
 from memqos.repository.releases.model import Declaration, Provenance, Route
 from memqos.repository.search.inventory import Inventory, ScanOptions
 from memqos.repository.state import Rendering
-from tests.support.gitops import application, flux_folder, helm_release, to_yaml
+from tests.support.repository.gitops import application, flux_folder, helm_release, to_yaml
 
 
 ROOT = "/repository"

@@ -5,7 +5,7 @@ import pytest
 from memqos.manifests.names import PLACEHOLDER
 from memqos.repository.downloads.remote_chart import RemoteChart
 from memqos.repository.releases.model import OutOfScopeError
-from tests.support.gitops import (
+from tests.support.repository.gitops import (
     application,
     application_set,
     chart_at,

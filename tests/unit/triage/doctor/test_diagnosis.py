@@ -19,9 +19,9 @@ from memqos.triage.doctor.diagnosis import NodeDiagnosis
 from memqos.triage.doctor.kill_analysis import NO_PODS_OF_NODE, KillRecords, analyze_kills
 from memqos.triage.doctor.kills import oom_area
 from memqos.triage.postmortem.report import explain_text
-from tests.support.audit_trees import tree
-from tests.support.cluster import eviction_event
-from tests.support.oom_logs import POD, cgroup_report, log_text, talos_kill_line
+from tests.support.cluster.objects import eviction_event
+from tests.support.memory_qos.audit_trees import tree
+from tests.support.oom.logs import POD, cgroup_report, log_text, talos_kill_line
 
 
 STARTED = Area(AreaName.STARTUP, "")

@@ -10,7 +10,7 @@ from memqos.triage.postmortem.comparison import split_by_change
 from memqos.triage.postmortem.current_node import CurrentNode
 from memqos.triage.postmortem.parsing.parser import parse_log
 from memqos.triage.postmortem.report import explain_log
-from tests.support.oom_logs import CONTAINER, ID, MIB, POD, UID, cgroup_report, log_text
+from tests.support.oom.logs import CONTAINER, ID, MIB, POD, UID, cgroup_report, log_text
 
 
 SERVICE = "/system.slice/batch.service"

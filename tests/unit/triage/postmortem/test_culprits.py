@@ -14,7 +14,7 @@ from memqos.triage.postmortem.comparison import split_by_change
 from memqos.triage.postmortem.current_node import CurrentNode
 from memqos.triage.postmortem.explanations import KillExplanation
 from memqos.triage.postmortem.report import explain_text
-from tests.support.oom_logs import (
+from tests.support.oom.logs import (
     CONTAINER,
     MIB,
     POD,

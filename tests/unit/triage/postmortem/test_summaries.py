@@ -3,7 +3,7 @@
 import json
 
 from memqos.triage.postmortem.report import explain_text
-from tests.support.oom_logs import UID, cgroup_report, killed_pod, log_text
+from tests.support.oom.logs import UID, cgroup_report, killed_pod, log_text
 
 
 def test_kills_of_several_pods_are_not_attributed_to_one_pod() -> None:

@@ -10,7 +10,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet.service.processes import read_process
 from memqos.adapters.node.kubelet.service.root_dir import find_root_dir
 from memqos.errors import HostIOError, InputError
-from tests.support.processes import POD_CGROUP, add_process
+from tests.support.kubelet.processes import POD_CGROUP, add_process
 
 
 pytestmark = pytest.mark.usefixtures("fs")

@@ -16,8 +16,8 @@ from memqos.adapters.node.kubelet.service.state import (
     is_rebaselined,
     read_kubelet_state,
 )
-from tests.support.examples import EXAMPLES
-from tests.support.tools import run_tool
+from tests.support.docs.examples import EXAMPLES
+from tests.support.tools.programs import run_tool
 
 
 UNIT = "memqos-rebaseline.service"

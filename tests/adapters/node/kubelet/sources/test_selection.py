@@ -7,7 +7,7 @@ import pytest
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.errors import InputError
-from tests.support import installations as nodes
+from tests.support.kubelet import installations as nodes
 
 
 def system_reserved(root: Path, node: nodes.Node, *, is_audit: bool = False) -> str | None:

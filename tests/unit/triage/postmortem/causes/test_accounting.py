@@ -13,8 +13,8 @@ from memqos.formats.log_text import as_plain_text
 from memqos.triage.postmortem.causes.accounting import MemoryKind
 from memqos.triage.postmortem.explanations import KillExplanation
 from memqos.triage.postmortem.report import explain_text
-from tests.support.examples import EXAMPLES
-from tests.support.oom_logs import (
+from tests.support.docs.examples import EXAMPLES
+from tests.support.oom.logs import (
     MIB,
     PROVOKED_CAUSES,
     REAL_LOGS,

@@ -11,7 +11,7 @@ from memqos.triage.postmortem.causes.incident import UNKNOWN_NODE, KnownNode
 from memqos.triage.postmortem.parsing.parser import parse_log
 from memqos.triage.postmortem.report import explain_log, explain_text
 from memqos.triage.postmortem.series import find_series
-from tests.support.oom_logs import ID, MIB, POD, UID, cgroup_report, log_text, node_report
+from tests.support.oom.logs import ID, MIB, POD, UID, cgroup_report, log_text, node_report
 
 
 type Kills = Iterable[tuple[int, str, int]]

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from memqos.triage.postmortem.report import explain_text
-from tests.support.oom_logs import killed_pod
+from tests.support.oom.logs import killed_pod
 
 
 @pytest.mark.parametrize(

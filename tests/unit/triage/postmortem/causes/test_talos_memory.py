@@ -10,7 +10,7 @@ from memqos.reporting.cautions import FEWER_PODS_FIT
 from memqos.triage.postmortem.analysis import OOMAnalysis
 from memqos.triage.postmortem.bursts import find_bursts
 from memqos.triage.postmortem.report import explain_text
-from tests.support.talos_actions import action, timestamp
+from tests.support.oom.talos_actions import action, timestamp
 
 
 def pod(name: str, seconds: int, *, host: int = 21, reason: str = "Error") -> dict[str, Any]:

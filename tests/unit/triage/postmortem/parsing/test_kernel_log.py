@@ -6,7 +6,7 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.triage.postmortem.report import explain_text
-from tests.support.oom_logs import (
+from tests.support.oom.logs import (
     CONTAINER,
     HEADER,
     ID,

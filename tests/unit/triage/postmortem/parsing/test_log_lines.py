@@ -5,7 +5,7 @@ import json
 import pytest
 
 from memqos.triage.postmortem.report import explain_text
-from tests.support.oom_logs import (
+from tests.support.oom.logs import (
     CONTAINER,
     DMESG_PREFIX,
     HEADER,

@@ -9,7 +9,7 @@ import yaml
 from memqos.adapters.fs.inputs import decode_log
 from memqos.errors import InputError
 from memqos.triage.postmortem.report import explain_text
-from tests.support.oom_logs import (
+from tests.support.oom.logs import (
     POD,
     certain_causes,
     cgroup_report,

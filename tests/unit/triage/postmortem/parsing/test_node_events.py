@@ -9,7 +9,7 @@ import pytest
 from memqos import explain_oom
 from memqos.formats.timestamps import parse_timestamp
 from memqos.triage.postmortem.parsing import node_events
-from tests.support.oom_logs import killed_pod, log_text, node_report
+from tests.support.oom.logs import killed_pod, log_text, node_report
 
 
 FULL, AT_LIMIT = "Out of memory", "Memory cgroup out of memory"

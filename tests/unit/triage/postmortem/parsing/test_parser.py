@@ -8,7 +8,7 @@ import pytest
 from memqos.errors import InputError
 from memqos.triage.postmortem.parsing.parser import parse_log
 from memqos.triage.postmortem.report import explain_text
-from tests.support.oom_logs import (
+from tests.support.oom.logs import (
     ID,
     certain_causes,
     cgroup_report,

@@ -14,7 +14,7 @@ from memqos.reporting.missing_inputs import MissingInputError
 from memqos.triage.postmortem.analysis import OOMAnalysis
 from memqos.triage.postmortem.events import Killer
 from memqos.triage.postmortem.report import explain_text
-from tests.support.oom_logs import (
+from tests.support.oom.logs import (
     UID,
     cgroup_report,
     killed_line,

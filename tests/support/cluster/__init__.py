@@ -1,0 +1,1 @@
+"""Start a real control plane, and build the objects for it."""

@@ -1,0 +1,1 @@
+"""Run memqos, and check its screens and its JSON reports."""

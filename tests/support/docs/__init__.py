@@ -1,0 +1,1 @@
+"""Run the examples and the code blocks of the documentation."""

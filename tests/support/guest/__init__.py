@@ -1,0 +1,1 @@
+"""Boot a real kernel under QEMU, with or without a kubelet."""

@@ -1,0 +1,1 @@
+"""Load the archives, vectors and samples that several subjects share."""

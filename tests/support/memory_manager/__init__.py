@@ -1,0 +1,1 @@
+"""Build nodes that have a checkpoint."""

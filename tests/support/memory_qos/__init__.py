@@ -1,0 +1,1 @@
+"""Build pods, policies and cgroup trees for plans and audits."""

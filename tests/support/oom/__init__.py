@@ -1,0 +1,1 @@
+"""Build OOM reports, and the configurations and expressions of Talos' OOM handler."""

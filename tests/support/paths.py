@@ -1,0 +1,7 @@
+"""The directories of the project."""
+
+from pathlib import Path
+
+
+ROOT = Path(__file__).parents[2]
+DATA = ROOT / "tests" / "data"

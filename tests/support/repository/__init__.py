@@ -1,0 +1,1 @@
+"""Write repositories of manifests and charts, serve charts, and plan them."""
