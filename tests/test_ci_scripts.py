@@ -1,63 +1,270 @@
-"""Run the CI scripts with a stand-in for make."""
+"""Check the table of CI steps, and run the CI scripts on a repository with a small table."""
 
 import os
 import re
-import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
+from hack.ci.steps import read_steps
 from tests.support.paths import ROOT
+from tests.support.tools.git import commit
 
 
-# Prints its slot and its arguments, and fails if they contain $FAILING.
-MAKE = """\
-#!/bin/sh
-echo "ran in ${GUEST_SLOT:-main}: $*"
-case "$*" in *"$FAILING"*) exit 2 ;; esac
+STEPS = {step.name: step for step in read_steps(ROOT)}
+# Each step logs its variables, and fails if a file has its name.
+SMALL_TABLE = """\
+[first]
+run = "sh step first"
+
+[left]
+run = "sh step left"
+shared = true
+paths = ["core"]
+
+[right]
+run = "sh step right"
+shared = true
+paths = ["kill/path.py"]
+
+[long]
+run = "sh step long"
+only_full = true
+paths = ["core"]
+
+[last]
+run = "sh step last"
 """
+STEP = 'echo "ran $1 CI=$CI since=$SAMPLE_SINCE slot=$GUEST_SLOT"; test ! -e "../fail-$1"\n'
+LANDING = {"first", "left", "right", "last"}
 
 
-def run_full(directory: Path, failing: str = "nothing") -> subprocess.CompletedProcess[str]:
-    """Run a copy of .ci/full."""
-    scripts = shutil.copytree(ROOT / ".ci", directory / ".ci")
-    for name in ("make", "stranger"):
-        (scripts / name).write_text(MAKE)
-        (scripts / name).chmod(0o755)
+def collect(command: str) -> set[str]:
+    """Return the tests that a command would run in .ci/full."""
+    variables = {"CI": "true", "SAMPLE_SINCE": "", "PYTEST_ADDOPTS": "--collect-only -q"}
+    # The make that runs this test must not pass on its own PYTEST_ARGS.
+    variables |= {"MAKEFLAGS": "", "PYTEST_ARGS": ""}
+    output = subprocess.check_output(
+        ["/bin/sh", "-c", command], cwd=ROOT, env=os.environ | variables, text=True
+    )
+    return {line for line in output.splitlines() if "::" in line}
+
+
+def test_each_test_belongs_to_a_step() -> None:
+    everything = collect(".venv/bin/python -m pytest")
+
+    selected = [collect(step.run) for step in STEPS.values() if step.run.startswith("make test")]
+
+    assert everything
+    assert set().union(*selected) == everything
+
+
+@pytest.mark.parametrize("name", [name for name, step in STEPS.items() if step.paths])
+def test_each_path_of_a_step_exists(name: str) -> None:
+    assert [path for path in STEPS[name].paths if not (ROOT / path).exists()] == []
+
+
+@pytest.mark.parametrize(
+    ("file", "name"),
+    [
+        ("memqos/adapters/fs/files.py", "kubelet"),
+        ("memqos/adapters/node/checkpoint/rebaseline.py", "kubelet"),
+        ("memqos/adapters/node/checkpoint/writer.py", "kubelet"),
+        ("memqos/memory_manager/checkpoint/encoder.py", "kubelet"),
+        ("memqos/adapters/oom/kill.py", "kill"),
+        ("memqos/adapters/oom/watcher.py", "kill"),
+        ("memqos/core/victim.py", "kill"),
+        ("memqos/oom/handler.py", "kill"),
+    ],
+)
+def test_writer_and_kill_path_select_their_guests(file: str, name: str) -> None:
+    assert (ROOT / file).is_file()
+    assert any(Path(file).is_relative_to(path) for path in STEPS[name].paths)
+    assert not STEPS[name].only_full
+
+
+@pytest.mark.parametrize(
+    "pattern",
+    [
+        "**/test_*priva*.py",
+        "**/test_*secret*.py",
+        "test_security.py",
+        "adapters/node/checkpoint/*.py",
+        "cli/commands/rebaseline_checkpoint/*.py",
+        "adapters/oom/*.py",
+        "cli/commands/test_watch_oom.py",
+        "unit/core/*.py",
+    ],
+)
+def test_secrets_writer_and_kill_path_are_never_sampled(pattern: str) -> None:
+    files = list((ROOT / "tests").glob(pattern))
+
+    assert files
+    assert [file for file in files if "mark.sweep" in file.read_text()] == []
+
+
+@pytest.fixture
+def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Enter a directory that has the small table, and the files that it names."""
+    files = {
+        ".ci/steps.toml": SMALL_TABLE,
+        ".gitignore": ".cache\n",
+        "step": STEP,
+        "core/drift.py": "drift\n",
+        "kill/path.py": "kill\n",
+    }
+    root = tmp_path / "project"
+    for name, text in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+    monkeypatch.chdir(root)
+    return root
+
+
+def ci(*arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
-        [scripts / "full"],
-        env={"PATH": f"{scripts}:{os.environ['PATH']}", "FAILING": failing},
+        [sys.executable, "-m", "hack.ci.main", *arguments],
+        env=os.environ | {"PYTHONPATH": str(ROOT), "SAMPLE_SINCE": "inherited"},
         capture_output=True,
         text=True,
         check=False,
     )
 
 
-def test_full_starts_with_make_test_and_times_each_step(tmp_path: Path) -> None:
-    result = run_full(tmp_path)
-
-    started = re.findall(r"==> (.*)", result.stdout)
-    assert (result.returncode, result.stderr) == (0, "")
-    assert started[:3] == [".ci/run", "make test", "make lint"]
-    assert set(started) < set(re.findall(r"^ *\d+ min \d\d s  (.*)", result.stdout, re.MULTILINE))
-    assert "ran in tools: test-tools" in result.stdout
-    assert "ran in kubelets: test-guest" in result.stdout
+def ran(result: subprocess.CompletedProcess[str]) -> set[str]:
+    return set(re.findall(r"ran (\w+) CI=true", result.stdout))
 
 
+@pytest.mark.parametrize("is_committed", [True, False])
 @pytest.mark.parametrize(
-    "failing",
+    ("file", "selected"),
     [
-        "test-slow",
-        "test-tools",
-        "docs",
-        "not full and not alone",
-        "--ignore",
-        "and full and alone",
+        ("core/drift.py", {"left"}),
+        ("core/new.py", {"left"}),
+        ("core.md", set()),
+        ("kill/path.py", {"right"}),
+        ("kill/other.py", set()),
     ],
 )
-def test_any_failing_step_fails_the_script(failing: str, tmp_path: Path) -> None:
-    result = run_full(tmp_path, failing)
+def test_run_takes_the_steps_whose_paths_changed_since_the_release(
+    file: str, selected: set[str], is_committed: bool, project: Path
+) -> None:
+    release = commit(project, "release: 1.0.0")
+    commit(project, "area: nothing")
+    (project / file).write_text("changed\n")
+    if is_committed:
+        commit(project, "area: change")
 
-    assert result.returncode == 2
-    assert re.search(rf" s  make .*{failing}.* \(failed\)", result.stdout)
+    result = ci("run")
+
+    assert (result.returncode, ran(result)) == (0, {"first", "last"} | selected)
+    assert f"since={release}" in result.stdout
+    assert (".ci/full long" in result.stdout) == ("left" in selected)
+
+
+def test_file_that_is_moved_away_counts_as_a_change(project: Path) -> None:
+    commit(project, "release: 1.0.0")
+    (project / "kill/path.py").rename(project / "elsewhere.py")
+    commit(project, "area: move")
+
+    assert ran(ci("run")) == {"first", "right", "last"}
+
+
+def test_release_commit_is_checked_for_all_changes_since_the_previous_one(project: Path) -> None:
+    commit(project, "release: 1.0.0")
+    (project / "kill/path.py").write_text("changed\n")
+    commit(project, "kill: change")
+    commit(project, "release: 1.1.0")
+
+    assert ran(ci("run")) == {"first", "right", "last"}
+
+    commit(project, "area: change")
+
+    assert ran(ci("run")) == {"first", "last"}
+
+
+@pytest.mark.parametrize("subjects", [(), ("release: 1.0.0",), ("area: one", "area: two")])
+def test_run_takes_every_guest_and_no_sample_without_an_earlier_release(
+    subjects: tuple[str, ...], project: Path
+) -> None:
+    for subject in subjects:
+        commit(project, subject)
+
+    result = ci("run")
+
+    assert (result.returncode, ran(result)) == (0, LANDING)
+    assert set(re.findall(r"since=(\S*)", result.stdout)) == {""}
+
+
+@pytest.mark.usefixtures("project")
+def test_full_runs_and_times_every_step_without_a_sample() -> None:
+    result = ci("full")
+
+    timed = re.findall(r"^ *\d+ min \d\d s  (.*)", result.stdout, re.MULTILINE)
+    assert (result.returncode, result.stderr) == (0, "")
+    assert ran(result) == LANDING | {"long"}
+    assert set(timed) == ran(result) | {"in total"}
+    assert set(re.findall(r"since=(\S*)", result.stdout)) == {""}
+
+
+def test_shared_steps_run_at_once_in_different_slots(project: Path) -> None:
+    # Opening a pipe waits for the other end.
+    os.mkfifo(project / "pipe")
+    meet = "case $1 in left) timeout 60 cat pipe ;; right) timeout 60 tee pipe </dev/null ;; esac"
+    (project / "step").write_text(f"set -e; {meet}\n{STEP}")
+
+    result = ci("full", "left", "right")
+
+    assert (result.returncode, ran(result)) == (0, {"left", "right"})
+    assert len(set(re.findall(r"slot=(\S+)", result.stdout))) == 2
+
+
+@pytest.mark.parametrize("script", ["run", "full"])
+@pytest.mark.parametrize("failing", ["first", "left", "right", "last"])
+def test_any_failing_step_fails_the_script_and_ends_it(
+    script: str, failing: str, project: Path
+) -> None:
+    (project.parent / f"fail-{failing}").touch()
+
+    result = ci(script)
+
+    assert result.returncode == 1
+    assert f" s  {failing} (failed)" in result.stdout
+    assert ("last" in ran(result)) == (failing == "last")
+
+
+def test_continue_skips_only_the_steps_whose_last_run_passed_at_this_commit(project: Path) -> None:
+    commit(project, "area: change")
+    failure = project.parent / "fail-long"
+    ci("full", "long")
+    failure.touch()
+    assert ci("full").returncode == 1
+    failure.unlink()
+
+    assert ran(ci("full", "--continue")) == {"long", "last"}
+
+    commit(project, "area: another change")
+
+    assert ran(ci("full", "--continue")) == LANDING | {"long"}
+
+
+def test_run_with_uncommitted_changes_is_not_remembered(project: Path) -> None:
+    commit(project, "area: change")
+    (project / "core/new.py").touch()
+    ci("full")
+
+    assert ci("full", "--continue").returncode == 2
+
+    (project / "core/new.py").unlink()
+
+    assert ran(ci("full", "--continue")) == LANDING | {"long"}
+
+
+@pytest.mark.usefixtures("project")
+@pytest.mark.parametrize(("argument", "exit_code"), [("unknown", 2), ("--list", 0)])
+def test_unknown_name_or_listing_runs_nothing(argument: str, exit_code: int) -> None:
+    result = ci("full", "first", argument)
+
+    assert (result.returncode, ran(result)) == (exit_code, set())

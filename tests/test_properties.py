@@ -74,7 +74,6 @@ def rebooted(inputs: ValidationInput, rng: Random) -> ValidationInput:
     return evolve(inputs, machine=evolve(inputs.machine, nodes=nodes))
 
 
-@pytest.mark.sweep(keep=2)
 @pytest.mark.parametrize("seed", range(20))
 def test_rebaselined_checkpoint_matches_exactly(seed: int) -> None:
     rng = Random(seed)
@@ -215,7 +214,6 @@ def test_effective_protection_is_limited_by_parent_and_own_value(rng: Random) ->
 # --- victims -------------------------------------------------------------------------------------
 
 
-@pytest.mark.sweep(keep=4)
 @pytest.mark.parametrize("seed", range(100))
 def test_victim_does_not_depend_on_cgroup_order(seed: int) -> None:
     rng = Random(seed)

@@ -201,7 +201,6 @@ def test_guides_and_examples_use_only_public_members() -> None:
     assert (used & members) - public == set()
 
 
-@pytest.mark.slow
 def test_programs_outside_the_repository_pass_strict_mypy(tmp_path: Path) -> None:
     for number, source in enumerate([MISTAKES, *PROGRAMS]):
         if "from kubernetes" not in source:  # The client is slow to check; see tests/cluster.
@@ -212,7 +211,6 @@ def test_programs_outside_the_repository_pass_strict_mypy(tmp_path: Path) -> Non
     assert output.startswith("Success")
 
 
-@pytest.mark.slow
 def test_concurrent_calls_give_the_same_results_as_sequential_ones(tmp_path: Path) -> None:
     run_python(tmp_path, "-c", THREADS, str(ROOT / "examples/worker-1"))
 

@@ -32,6 +32,7 @@ jobs:
           exit 1
         fi
     - run: make test
+    - run: make test-slow
     - run: make lint
     - run: make release
     - uses: actions/upload-artifact@v6

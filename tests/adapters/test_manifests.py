@@ -67,7 +67,6 @@ def test_input_above_the_size_limit_raises(
         names(tmp_path / "large.yaml")
 
 
-@pytest.mark.slow
 def test_yaml_stream_is_not_held_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     """Parsing 16 MB of ConfigMaps allocates less than 2 MB."""
     document = b"---\nkind: ConfigMap\ndata: {a: '" + b"x" * 4000 + b"'}\n"

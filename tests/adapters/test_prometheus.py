@@ -111,7 +111,6 @@ def test_invalid_token_raises_without_echoing_it(text: str, tmp_path: Path) -> N
 FAILURE = b'{"status":"error","errorType":"bad_data","error":"1:3: parse error"}'
 
 
-@pytest.mark.sweep
 @pytest.mark.parametrize(
     ("reply", "words"),
     [

@@ -252,7 +252,6 @@ def test_checkpoint_is_replaced_through_busybox_only_if_it_is_intact(
         assert target.with_suffix(".old").read_bytes() == original
 
 
-@pytest.mark.slow
 def test_talos_guide_leads_from_the_actions_to_an_applied_patch(tmp_path: Path) -> None:
     shutil.copy(EXAMPLES / "recordings/patch.yaml", tmp_path)
     tools = f"""

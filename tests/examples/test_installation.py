@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from hack.ci.steps import read_steps
 from hack.release import archive
 from memqos import __version__
 from tests.support.docs.examples import EXAMPLES
@@ -60,8 +61,9 @@ def test_make_demo_installs_only_runtime_dependencies(clone: Path) -> None:
     assert verdicts(output) == ["OK", "FAIL", "OK", "OK", "OK", "FAIL", "OK"]
     assert not (clone / ".venv/bin/pytest").exists()
     # The test suite cannot run itself, so CI must.
+    at_each_landing = [step.run for step in read_steps(ROOT) if not (step.paths or step.only_full)]
     for command in (make_test, make_lint):
-        assert command.partition("#")[0].strip() in (ROOT / ".ci/run").read_text().splitlines()
+        assert command.partition("#")[0].strip() in at_each_landing
 
 
 def test_pip_installs_the_program_the_plugin_and_completion(clone: Path) -> None:

@@ -85,7 +85,6 @@ def test_archive_links_stay_inside(tmp_path: Path) -> None:
         host.read("var/loop")
 
 
-@pytest.mark.slow
 def test_hard_links_count_toward_the_memory_limit(tmp_path: Path) -> None:
     """The archive has about 15 kB, and its links expand to 450 MB."""
     with tarfile.open(tmp_path / "x.tar.gz", "w:gz") as tar:
@@ -482,7 +481,6 @@ def test_extended_header_is_written_only_when_needed(
     assert Archive(str(path)).read(name) == b"1\n"
 
 
-@pytest.mark.slow
 def test_archive_is_streamed(tmp_path: Path) -> None:
     snapshot, path = small_files(2_000), tmp_path / "x.tar"
     tracemalloc.start()

@@ -223,7 +223,6 @@ def test_action_context_has_only_the_trigger_inputs(mount: Path) -> None:
     }
 
 
-@pytest.mark.slow
 def test_state_of_deleted_pods_is_discarded(tmp_path: Path) -> None:
     watcher = make_watcher(tmp_path, "qos_memory_current[Guaranteed] < 0.0")
     for number in range(3):
@@ -260,7 +259,6 @@ def randomize_tree(mount: Path, rng: Random, totals: dict[str, int]) -> None:
             (mount / pod / "memory.max").write_text("max\n")
 
 
-@pytest.mark.sweep
 @pytest.mark.parametrize("seed", range(3))
 def test_replay_and_nonrecording_watcher_match_a_recording_watcher(
     seed: int, mount: Path, tmp_path: Path

@@ -241,7 +241,6 @@ def test_settings_cannot_name_the_directory(tool_cache):
     assert (tool_cache.plan().code, Path("../named").exists()) == (3, False)
 
 
-@pytest.mark.sweep(keep=3)
 @pytest.mark.parametrize(
     ("levels_up", "mode"),
     [(0, 0o644), (0, 0o620), (1, 0o755), (1, 0o770), (2, 0o1777), (2, 0o770)],
@@ -327,7 +326,6 @@ def test_size_is_bounded_and_the_entries_in_use_stay(tmp_path, monkeypatch):
     assert not list(entries.glob(f"{keys[1]}*"))
 
 
-@pytest.mark.slow
 def test_several_runs_share_the_directory(tool_cache):
     write_files(OVERLAY | release())
     expected = tool_cache.plan("--no-cache").out

@@ -145,7 +145,6 @@ PRIVATE = {
 }
 
 
-@pytest.mark.sweep(keep=4)
 @pytest.mark.parametrize("name", PRIVATE)
 def test_private_text_is_not_stored_but_other_targets_are(name, tool_cache):
     write_files(CHART | BYSTANDER | PRIVATE[name] | {".gitignore": "local.*"})

@@ -123,7 +123,6 @@ def _thread_that_waits_for_the_tool(pid: int) -> int:
     return thread
 
 
-@pytest.mark.sweep
 @pytest.mark.parametrize("wakes_main_thread", [True, False])
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_signal_stops_the_tool_and_removes_the_copy(

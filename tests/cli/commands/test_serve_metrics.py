@@ -2,8 +2,6 @@
 
 import gc
 import subprocess
-from contextlib import closing
-from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
@@ -19,16 +17,9 @@ from memqos_cli.options.kubelet import CheckpointOptions
 from tests.support.cluster.control_plane import wait_for
 from tests.support.commands.program import PROGRAM, memqos
 from tests.support.memory_qos.cgroups import make_cgroup_host, write_tree
-from tests.support.tools.network import needs_loopback
+from tests.support.tools.network import needs_loopback, scrape
 
 
-def scrape(address: str) -> str:
-    with closing(HTTPConnection(address)) as connection:
-        connection.request("GET", "/metrics")
-        return connection.getresponse().read().decode()
-
-
-@pytest.mark.slow
 @needs_loopback
 def test_failed_collector_drops_its_metrics_until_it_recovers(tmp_path: Path) -> None:
     host = make_cgroup_host(tmp_path / "host")

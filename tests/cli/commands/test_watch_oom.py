@@ -163,7 +163,6 @@ def test_watch_and_replay_report_a_trigger_with_and_without_a_victim(
     assert document["steps"][0]["largestExempt"]["memoryCurrent"] == 9
 
 
-@pytest.mark.sweep
 @pytest.mark.parametrize("kind", ["pipe", "text"])
 def test_dry_run_tolerates_an_invalid_cgroup_procs(mount: Path, tmp_path: Path, kind: str) -> None:
     path = mount / VICTIM / "cgroup.procs"
@@ -375,7 +374,6 @@ def test_listen_accepts_a_bracketed_ipv6_address(mount: Path, tmp_path: Path) ->
     assert re.fullmatch(r"memqos: serving metrics on \[::1\]:[0-9]+\n", result.err)
 
 
-@pytest.mark.slow
 def test_reload_notifies_systemd_with_a_timestamp(
     mount: Path, tmp_path: Path, systemd: socket.socket
 ) -> None:
@@ -433,7 +431,6 @@ def test_directory_without_cgroups_exits_3(tmp_path: Path) -> None:
     )
 
 
-@pytest.mark.slow
 def test_layout_is_detected_when_kubelet_starts_later(tmp_path: Path) -> None:
     root = tmp_path / "cgroup"
     (root / "system.slice").mkdir(parents=True)
@@ -502,7 +499,6 @@ def test_cgroup_v1_exits_3(mount: Path) -> None:
     assert "cgroup v1" in result.err
 
 
-@pytest.mark.sweep
 @pytest.mark.parametrize("output", ["full", "pipe"])
 def test_stdout_failure_does_not_affect_the_action_log(
     mount: Path, tmp_path: Path, output: str
@@ -530,7 +526,6 @@ def test_stdout_failure_does_not_affect_the_action_log(
     assert len(actions.read_text().splitlines()) == 2
 
 
-@pytest.mark.sweep
 @pytest.mark.parametrize("is_socket", [False, True])
 def test_full_stdout_buffer_does_not_block_the_watcher(
     mount: Path, tmp_path: Path, is_socket: bool
@@ -564,7 +559,6 @@ def test_full_stdout_buffer_does_not_block_the_watcher(
             os.close(writer)
 
 
-@pytest.mark.slow
 def test_closed_pipe_stops_a_dry_run_without_other_outputs(mount: Path, tmp_path: Path) -> None:
     reader, writer = os.pipe()
     os.close(reader)
@@ -605,7 +599,6 @@ def test_missing_action_log_directory_fails_at_startup(mount: Path, tmp_path: Pa
     assert result.err == f"memqos: {path}: No such file or directory\n"
 
 
-@pytest.mark.slow
 def test_cycles_continue_during_a_sighup_flood(mount: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path)
     actions = tmp_path / "a.jsonl"
@@ -684,7 +677,6 @@ def test_missing_pressure_warns_once_and_exits_3(mount: Path, tmp_path: Path) ->
     assert (result.code, result.err) == (3, NO_PRESSURE)
 
 
-@pytest.mark.slow
 def test_warning_is_repeated_after_a_different_one(mount: Path, tmp_path: Path) -> None:
     pressure = mount / "memory.pressure"
     pressure.unlink()
@@ -830,7 +822,6 @@ def test_signal_interrupts_a_slow_evaluation(number: int, code: int) -> None:
     assert len(loop.cycles) == 2
 
 
-@pytest.mark.slow
 def test_systemd_receives_ready_watchdog_and_stopping(mount: Path, tmp_path: Path) -> None:
     environment = {**os.environ, "NOTIFY_SOCKET": str(tmp_path / "s"), "WATCHDOG_USEC": "1"}
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as server:
@@ -877,7 +868,6 @@ def test_mglru_warns_only_with_the_default_trigger(
     )
 
 
-@pytest.mark.slow
 def test_reloaded_shorter_interval_applies_immediately(mount: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path, interval="1h")
     with watching("--cgroup-root", mount, "--config", config) as process:
@@ -887,7 +877,6 @@ def test_reloaded_shorter_interval_applies_immediately(mount: Path, tmp_path: Pa
         read_until(process, "would kill")
 
 
-@pytest.mark.slow
 def test_reload_rejects_an_empty_file_but_accepts_a_machine_config(
     mount: Path, tmp_path: Path
 ) -> None:
@@ -905,7 +894,6 @@ def test_reload_rejects_an_empty_file_but_accepts_a_machine_config(
         assert line.endswith("in this machine configuration, so Talos' defaults apply\n")
 
 
-@pytest.mark.sweep
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 0)])
 def test_first_signal_determines_the_exit_code(
     mount: Path, tmp_path: Path, systemd: socket.socket, number: signal.Signals, code: int
@@ -958,7 +946,6 @@ sys.exit(run(sys.argv[1:]))
 """
 
 
-@pytest.mark.slow
 def test_kill_is_reported_despite_sigterm(mount: Path, tmp_path: Path, kill) -> None:
     metrics, actions = tmp_path / "m.prom", tmp_path / "a.jsonl"
     command = [sys.executable, "-P", "-c", TERMINATE_DURING_KILL, "watch-oom", *kill]
@@ -982,7 +969,6 @@ print(status, sorted(sys.modules.keys() - loaded))
 """
 
 
-@pytest.mark.slow
 def test_nothing_is_imported_after_memory_is_locked(mount: Path, tmp_path: Path, kill) -> None:
     config = config_file(tmp_path, "string(memory_full_avg10).matches('0')")
     command = [sys.executable, "-P", "-c", LIST_LATE_IMPORTS, "watch-oom", "--once", *kill]
@@ -992,7 +978,6 @@ def test_nothing_is_imported_after_memory_is_locked(mount: Path, tmp_path: Path,
     assert output.splitlines()[-1] == "1 []"
 
 
-@pytest.mark.slow
 def test_watcher_collects_garbage_promptly(mount: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     uncollected = []
 

@@ -80,7 +80,6 @@ def test_valid_flags_and_those_of_a_vendor_pass(flags: str, root: Path) -> None:
     assert (validate(root).code, validate(snapshot(root)).code) == (0, 0)
 
 
-@pytest.mark.sweep(keep=4)
 @pytest.mark.parametrize("flags", [*RELATED_FLAGS, *BAD_QUANTITIES, *UNRELATED_FLAGS])
 def test_repair_is_refused_only_if_the_flag_could_change_it(flags: str, root: Path) -> None:
     original = (node_with_flags(root, flags, has_drift=True) / CHECKPOINT).read_bytes()

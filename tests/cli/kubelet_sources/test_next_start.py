@@ -230,7 +230,6 @@ def test_fix_first_questions_that_a_flag_was_deleted(tmp_path: Path, command: st
     assert "kubectl drain" in steps
 
 
-@pytest.mark.sweep(keep=4)
 @pytest.mark.parametrize(
     "make",
     [

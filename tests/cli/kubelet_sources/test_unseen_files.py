@@ -164,7 +164,6 @@ VALID = [
 ]
 
 
-@pytest.mark.slow
 @settings(max_examples=40, deadline=None, suppress_health_check=list(HealthCheck))
 @given(groups=st.lists(st.sampled_from(VALID), min_size=1), data=st.data())
 def test_drop_in_of_a_valid_configuration_never_fails(

@@ -73,7 +73,6 @@ def test_plot_is_saved_without_o_path(tmp_path: Path, monkeypatch: pytest.Monkey
     assert ET.parse(tmp_path / "plot.svg").findtext(f"{SVG}title") == "title"
 
 
-@pytest.mark.slow
 def test_documented_plot_has_the_current_labels(tmp_path: Path) -> None:
     recordings = ROOT / "examples" / "recordings"
     options = (
@@ -91,7 +90,6 @@ def test_documented_plot_has_the_current_labels(tmp_path: Path) -> None:
     assert svg_labels((tmp_path / "p.svg").read_text("utf-8")) == svg_labels(shown)
 
 
-@pytest.mark.slow
 def test_plot_of_the_storm_in_the_replay_guide_is_current(tmp_path: Path) -> None:
     recordings = ROOT / "examples" / "recordings"
     options = ("-f", recordings / "pods.yaml", "--plot", tmp_path / "p.svg")
@@ -102,7 +100,6 @@ def test_plot_of_the_storm_in_the_replay_guide_is_current(tmp_path: Path) -> Non
     assert svg_labels((tmp_path / "p.svg").read_text("utf-8")) == svg_labels(shown)
 
 
-@pytest.mark.slow
 def test_plot_in_the_memory_qos_guide_is_current(tmp_path: Path) -> None:
     worker = ROOT / "examples" / "worker-1"
     options = ("--root", worker / "before.tar.gz", "--diff", worker / "low-factor.yaml")
@@ -113,7 +110,6 @@ def test_plot_in_the_memory_qos_guide_is_current(tmp_path: Path) -> None:
     assert svg_labels((tmp_path / "p.svg").read_text("utf-8")) == svg_labels(shown)
 
 
-@pytest.mark.slow
 def test_axis_includes_a_threshold_far_above_the_pressure(tmp_path: Path) -> None:
     recording = ROOT / "examples" / "recordings" / "throttled.jsonl.gz"
     options = ("--trigger", "memory_full_avg10 > 75.0", "--plot", tmp_path / "p.svg")

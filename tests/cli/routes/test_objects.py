@@ -6,15 +6,10 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from tests.support.commands.case_objects import as_list, objects_in
 from tests.support.commands.cases import case_directories, load_case
 from tests.support.commands.program import memqos
 from tests.support.oom.logs import killed_pod, log_text
-
-
-pytestmark = pytest.mark.slow
 
 
 def case_inputs() -> Iterator[tuple[Path | None, Path | None]]:

@@ -8,8 +8,6 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import pytest
-
 from memqos.base.quantity import NANO, parse_exact_quantity
 from memqos.manifests.owners import workload_name
 from tests.support.commands.case_objects import as_list, objects_in
@@ -17,7 +15,6 @@ from tests.support.commands.cases import case_directories, load_case
 from tests.support.commands.program import memqos
 
 
-pytestmark = pytest.mark.slow
 # Matches "web-5d8f7c9b6d-x2x7k".
 DEPLOYMENT_POD = re.compile(r"(.+)-[b-df-hj-np-tv-xz24-9]{6,10}-[b-df-hj-np-tv-xz24-9]{5}")
 # Matches "containers[app].resources.limits.memory".

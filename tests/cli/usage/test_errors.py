@@ -163,7 +163,6 @@ def test_full_stdout_exits_3_with_one_line(arguments: tuple[str, ...]) -> None:
     assert "No space left" in result.stderr
 
 
-@pytest.mark.slow
 def test_full_stderr_does_not_change_the_exit_code() -> None:
     with Path("/dev/full").open("wb") as full:
         result = run_program("-h", stdout=subprocess.PIPE, stderr=full, capture_output=False)
@@ -255,7 +254,6 @@ def on_a_terminal(**environment: str) -> str:
         os.close(follower)
 
 
-@pytest.mark.slow
 def test_color_is_used_only_on_a_capable_terminal() -> None:
     assert "\x1b[31m\x1b[1mFAIL\x1b[0m: " in on_a_terminal()
     assert "\x1b" not in on_a_terminal(NO_COLOR="1")

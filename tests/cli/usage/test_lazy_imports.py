@@ -25,7 +25,7 @@ from tests.support.tools.network import needs_loopback
 from tests.support.tools.programs import PIP_INSTALL, conda_program
 
 
-pytestmark = pytest.mark.slow if sys.version_info >= (3, 15) else pytest.mark.tools
+pytestmark = [] if sys.version_info >= (3, 15) else pytest.mark.tools
 
 #: With this, Python writes a line to standard error for each module that it loads.
 LISTS_IMPORTS = os.environ | {"PYTHONPROFILEIMPORTTIME": "1"}

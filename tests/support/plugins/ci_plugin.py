@@ -1,19 +1,28 @@
 """A pytest plugin that selects the tests that can run, and ends a module whose guest is stuck.
 
-If CI=true, it also fails a skipped test, and lists the slowest tests.
+If CI=true, it also fails a skipped test, and lists the slowest tests. If SAMPLE_SINCE names a
+commit, it runs only a sample of the sweeps' cases that have not changed since then.
 """
 
 import os
+import zlib
 from collections import defaultdict
 from collections.abc import Generator
+from pathlib import Path
 from subprocess import TimeoutExpired
 
 import pytest
 
+from hack.ci.history import changed_paths
 from tests.support.guest.machine import GuestError, kill_guest
 
 
 _IN_CI = os.environ.get("CI") == "true"
+_SAMPLE_SINCE = os.environ.get("SAMPLE_SINCE")
+#: The sample has about one in this many cases.
+_SAMPLE_STEP = 10
+#: The places from which a sweep can take its cases without naming a path in its parameters.
+_SHARED_TABLES = ("tests/support", "tests/data/vectors")
 #: What a test raises if its guest or API server hangs or has crashed.
 _NO_RESPONSE = (ConnectionError, GuestError, TimeoutError, TimeoutExpired)
 #: The name of the test in which a module got stuck.
@@ -28,30 +37,47 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(tryfirst=True)  # The option -m must see the new marks.
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Mark the slow cases of each sweep, and deselect the tests that cannot run here."""
-    _mark_sweeps(items)
-    deselected = [
+    """Mark the slow cases of each sweep, and deselect the tests that do not run here."""
+    slow_cases = _slow_cases(items)
+    for case in slow_cases:
+        case.add_marker("slow")
+    deselected = {
         item
         for item in items
         if (os.geteuid() != 0 and item.get_closest_marker("root"))
         or (_IN_CI and item.get_closest_marker("source_build"))
-    ]
-    config.hook.pytest_deselected(items=deselected)
+    }
+    if _SAMPLE_SINCE:
+        changed = changed_paths(config.rootpath, _SAMPLE_SINCE)
+        deselected.update(case for case in slow_cases if not _is_in_sample(case, changed))
+    config.hook.pytest_deselected(items=list(deselected))
     items[:] = [item for item in items if item not in deselected]
 
 
-def _mark_sweeps(items: list[pytest.Item]) -> None:
-    """Mark the cases of each sweep as slow, except for `keep` evenly spaced ones."""
+def _slow_cases(items: list[pytest.Item]) -> list[pytest.Item]:
+    """Return the cases of each sweep, except for `keep` evenly spaced ones."""
     sweeps = defaultdict(list)
     for item in items:
         if marker := item.get_closest_marker("sweep"):
             test = item.nodeid.partition("[")[0]
             sweeps[test, marker.kwargs.get("keep", 1)].append(item)
+    slow_cases = []
     for (_test, keep), cases in sweeps.items():
         kept = {number * len(cases) // keep for number in range(keep)}
-        for index, case in enumerate(cases):
-            if index not in kept:
-                case.add_marker("slow")
+        slow_cases += [case for index, case in enumerate(cases) if index not in kept]
+    return slow_cases
+
+
+def _is_in_sample(case: pytest.Item, changed: frozenset[Path]) -> bool:
+    """Take a case that may be new or changed, and choose among the others by their names.
+
+    A sample that differed between commits could reject a change for an older fault.
+    """
+    paths = [value for value in case.callspec.params.values() if isinstance(value, Path)]
+    sources = (case.path, *(paths or _SHARED_TABLES))
+    if any(case.config.rootpath / source in changed for source in sources):
+        return True
+    return zlib.crc32(case.nodeid.encode()) % _SAMPLE_STEP == 0
 
 
 @pytest.hookimpl(tryfirst=True)  # before any fixture waits for the guest

@@ -1,6 +1,8 @@
-"""A marker for tests that need the loopback interface."""
+"""Helpers for tests that need the loopback interface."""
 
 import socket
+from contextlib import closing
+from http.client import HTTPConnection
 
 import pytest
 
@@ -15,3 +17,10 @@ def _has_loopback() -> bool:
 
 
 needs_loopback = pytest.mark.skipif(not _has_loopback(), reason="the loopback interface is down")
+
+
+def scrape(address: str) -> str:
+    """Return the metrics that a server has at HOST:PORT."""
+    with closing(HTTPConnection(address)) as connection:
+        connection.request("GET", "/metrics")
+        return connection.getresponse().read().decode()

@@ -117,7 +117,7 @@ def test_true_clause_fires_although_another_fails() -> None:
     )
 
 
-@pytest.mark.sweep(keep=2)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "shape", ["{} && {} && {}", "{} || {} || {}", "{} && {} || {}", "{} && ({} || {})", "!({})"]
 )

@@ -28,7 +28,7 @@ def test_guaranteed_pod_that_appears_between_cycles_counts_in_the_trigger() -> N
     assert second.outcome is CycleOutcome.FIRE
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["calm", "storm", "throttled"])
 @pytest.mark.parametrize("policy", [None, "node-pressure.yaml"])
 def test_evaluate_trigger_agrees_with_the_handler_on_every_sample(

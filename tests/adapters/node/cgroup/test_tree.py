@@ -56,7 +56,6 @@ def test_captured_kernel_files_are_read_unchanged(tmp_path: Path) -> None:
     }
 
 
-@pytest.mark.slow
 def test_walk_handles_60_levels_and_10000_siblings(tmp_path: Path) -> None:
     (tmp_path / "/".join(["d"] * 60)).mkdir(parents=True)
     for number in range(10_000):

@@ -160,7 +160,6 @@ def test_backup_can_be_redirected_or_disabled(checkpoint: Path, tmp_path: Path) 
     assert replace_checkpoint(str(checkpoint), expected=OLD, new=NEW, backup_dir=None) is None
 
 
-@pytest.mark.slow
 def test_kill_at_any_system_call_is_recoverable(
     checkpoint: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -183,7 +182,6 @@ def test_kill_at_any_system_call_is_recoverable(
             backup.unlink()
 
 
-@pytest.mark.sweep
 @pytest.mark.parametrize("code", [errno.ENOSPC, errno.EIO, errno.EROFS], ids=errno.errorcode.get)
 def test_error_at_any_system_call_is_recoverable(
     code: int, checkpoint: Path, monkeypatch: pytest.MonkeyPatch

@@ -291,7 +291,6 @@ def test_watch_exits_quietly_on_sigterm(tmp_path: Path) -> None:
     assert (process.returncode, err) == (-signal.SIGTERM, "")
 
 
-@pytest.mark.slow
 def test_watch_exits_quietly_on_a_closed_pipe(tmp_path: Path) -> None:
     with watch(live(tmp_path)) as process:
         assert process.stdout is not None

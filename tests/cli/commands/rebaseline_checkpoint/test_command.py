@@ -65,7 +65,6 @@ def inputs(case: Case, directory: Path, *, tolerance: bool) -> list[str]:
     return options
 
 
-@pytest.mark.sweep(keep=7)
 @pytest.mark.parametrize("format_", ["v1", "v2", "v3"])
 @pytest.mark.parametrize("case", tolerated(), ids=lambda case: str(case["name"]))
 def test_tolerated_vector_is_rewritten_to_the_expected_bytes(

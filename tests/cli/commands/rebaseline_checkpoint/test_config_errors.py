@@ -50,7 +50,6 @@ def drifted_node(root: Path, fields: Fields) -> Path:
     return root
 
 
-@pytest.mark.sweep(keep=3)
 @pytest.mark.parametrize("fields", UNRELATED, ids=str)
 def test_unrelated_error_is_named_and_gives_the_same_bytes(fields: Fields, tmp_path: Path) -> None:
     root = drifted_node(tmp_path / "node", fields)
@@ -64,7 +63,6 @@ def test_unrelated_error_is_named_and_gives_the_same_bytes(fields: Fields, tmp_p
     assert (root / CHECKPOINT).read_bytes() == repaired_checkpoint()
 
 
-@pytest.mark.sweep(keep=3)
 @pytest.mark.parametrize("fields", RELATED, ids=str)
 def test_error_that_could_change_the_checkpoint_refuses(fields: Fields, tmp_path: Path) -> None:
     root = drifted_node(tmp_path / "node", {"memoryThrottlingFactor": 90, **fields})

@@ -281,7 +281,6 @@ def test_tolerance_equal_to_the_drift_is_just_enough(tmp_path: Path) -> None:
     assert verdict(old, new, str(worst - 1), tmp_path) == "rejected"
 
 
-@pytest.mark.slow
 def test_verdict_for_different_machines_matches_the_reference(tmp_path: Path) -> None:
     first_boots = [boots(config)[0] for config in configs()]
     seen = set()

@@ -55,7 +55,6 @@ def test_gzipped_log_is_read(tmp_path: Path) -> None:
     assert memqos("validate-checkpoint", log).code == 3
 
 
-@pytest.mark.slow
 def test_log_above_20_mb_is_read(tmp_path: Path) -> None:
     log = tmp_path / "kubelet.log"
     line = b'I0311 08:14:07.551647    9120 kubelet.go:2412] "SyncLoop ADD" source="api" pods=['

@@ -149,7 +149,6 @@ def own_config_files(root: Path) -> dict[str, bytes]:
     return {}
 
 
-@pytest.mark.slow
 def test_no_failing_example_turns_ok_with_its_own_configuration(tmp_path: Path) -> None:
     statuses = {}
     for root in example_nodes():
