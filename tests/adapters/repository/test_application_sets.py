@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.commands.reports import skipped
 from tests.support.repository.gitops import application, application_set, chart_at, limit, to_yaml
 from tests.support.repository.repositories import (
     deployment,
@@ -29,10 +30,6 @@ def local_chart(work_tree):  # noqa: ARG001 - it changes the directory
 
 def deploy(template, *generators, **fields):
     write_files({"set.yaml": to_yaml(application_set(template, *generators, **fields))})
-
-
-def skipped(result):
-    return {item["check"] for item in result.json["skippedChecks"]}
 
 
 @pytest.mark.parametrize(

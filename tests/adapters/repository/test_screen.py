@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.commands.cases import CASES
 from tests.support.commands.program import memqos
-from tests.support.memory_qos.plan_command import memory
+from tests.support.memory_qos.plans import resources
 from tests.support.repository.gitops import application, chart_at, helm_release, to_yaml
 from tests.support.repository.repositories import deployment, write_files
 
@@ -18,7 +18,7 @@ DATABASE = {
     "apiVersion": "db.example/v1",
     "kind": "Cluster",
     "metadata": {"name": "db"},
-    "spec": memory(limit="1Gi"),
+    "spec": resources(limit="1Gi"),
 }
 
 

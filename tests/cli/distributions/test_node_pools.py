@@ -12,10 +12,11 @@ from tests.support.commands.program import CommandResult, memqos
 from tests.support.inputs.archives import extract_archive
 from tests.support.kubelet.header import KUBELET_HEADER, KUBELET_TYPE
 from tests.support.memory_manager.nodes import HEAD
-from tests.support.memory_qos.plan_command import deployment, memory, plan, stream
+from tests.support.memory_qos.plan_command import deployment, plan, stream
+from tests.support.memory_qos.plans import resources
 
 
-pytestmark = pytest.mark.usefixtures("workstation")
+pytestmark = pytest.mark.usefixtures("in_tmp_path", "workstation")
 
 type Settings = dict[str, Any]
 COMMANDS = ("plan-cgroups", "validate-checkpoint")
@@ -84,11 +85,6 @@ OVERLAYS: dict[str, Callable[[Settings], object]] = {
 FORMATS = POOLS | OVERLAYS
 #: The pools whose tool reserves memory and CPU by itself.
 ADDING = ("nodeconfig", "eksctl", "karpenter-class", "karpenter-pool", "openshift")
-
-
-@pytest.fixture(autouse=True)
-def _in_empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
 
 
 def write(name: str, settings: Settings) -> str:
@@ -364,7 +360,7 @@ def test_capacity_bounds_the_protected_total_of_a_pool_with_unknown_reservations
 ) -> None:
     pool = tmp_path / "pool.json"
     pool.write_text(json.dumps(POOLS["nodeconfig"]({"maxPods": 58})))
-    manifests = stream(deployment(replicas=replicas, **memory("4Gi", "8Gi")))
+    manifests = stream(deployment(replicas=replicas, **resources("4Gi", "8Gi")))
     options = "--capacity=16Gi --replicas --memory-reservation-policy=TieredReservation"
 
     result = plan(manifests, "--kubelet-config", pool, *options.split())

@@ -17,6 +17,9 @@ from tests.support.memory_manager.nodes import copy_node, write_files
 from tests.support.memory_manager.static_node import machine, reserved_memory, static_node
 
 
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
+
+
 TABLE = json.loads((VECTORS_DIR / "kubelet-mistakes.json").read_text())
 HEADER = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
 KUBEADM = {"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "InitConfiguration"}
@@ -31,11 +34,6 @@ EVIDENT = (
     "|enforce-(?!as-text).*|numa-(lower-static|missing-node|zero)|topology-.*|factor-.*|gate-locked"
     "|cpu-(capital|option-typo|list-offline)|swap-(unlimited|short)"
 )
-
-
-@pytest.fixture(autouse=True)
-def _in_empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
 
 
 def talos(**kubelet: Any) -> str:

@@ -14,6 +14,7 @@ from memqos.errors import InputError
 from memqos.kubelet.config import require_settings
 from tests.support.commands.cases import CASES
 from tests.support.commands.program import CommandResult, memqos
+from tests.support.commands.reports import errors
 from tests.support.kubelet.files import (
     ACCEPTED,
     BEYOND_MEMQOS,
@@ -42,10 +43,6 @@ def root(tmp_path: Path) -> Path:
 
 def validate(root: Path, *arguments: str | Path) -> CommandResult:
     return memqos("validate-checkpoint", "--root", root, *arguments, "-ojson")
-
-
-def errors(result: CommandResult) -> list[str]:
-    return [item["code"] for item in result.json["findings"] if item["severity"] == "error"]
 
 
 def snapshot(root: Path) -> Path:

@@ -7,7 +7,9 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands.program import memqos
-from tests.support.docs.examples import EXAMPLES
+
+
+pytestmark = pytest.mark.usefixtures("in_examples")
 
 
 FILES = {
@@ -60,11 +62,6 @@ RECOGNIZED = {
 SERVICE = "{apiVersion: v1, kind: Service, metadata: {name: web}}"
 DEPLOYMENT = """{apiVersion: apps/v1, kind: Deployment, metadata: {name: web},
     spec: {template: {spec: {containers: [{name: app}]}}}}"""
-
-
-@pytest.fixture(autouse=True)
-def in_examples(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(EXAMPLES)
 
 
 @pytest.mark.sweep(keep=2)

@@ -8,6 +8,7 @@ import yaml
 
 from tests.support.commands.cases import CASES
 from tests.support.commands.program import CommandResult, memqos
+from tests.support.commands.reports import skipped
 
 
 pytestmark = pytest.mark.usefixtures("workstation")
@@ -25,10 +26,6 @@ def words(result: CommandResult) -> str:
 
 def codes(result: CommandResult) -> set[str]:
     return {finding["code"] for finding in result.json["findings"]}
-
-
-def skipped(result: CommandResult) -> set[str]:
-    return {item["check"] for item in result.json["skippedChecks"]}
 
 
 @pytest.fixture

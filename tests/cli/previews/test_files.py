@@ -37,7 +37,8 @@ from tests.support.kubelet.installations import (
     write_node,
 )
 from tests.support.memory_manager.nodes import write_files
-from tests.support.memory_qos.plan_command import memory, pod
+from tests.support.memory_qos.plan_command import pod_manifest
+from tests.support.memory_qos.plans import resources
 
 
 #: These add up to reservedMemory, so raising or removing a reservation stops kubelet.
@@ -248,7 +249,7 @@ def write_inputs(layout: Layout, edit: Edit) -> None:
     command = ["kubelet", *words]
     if layout.rancher_flags:
         command = ["k3s", "server", *(f"--kubelet-arg={word[2:]}" for word in words)]
-    manifest = json.dumps(pod(**memory("256Mi", "1Gi")))
+    manifest = json.dumps(pod_manifest(**resources("256Mi", "1Gi")))
     write_files(Path(), {"command": shlex.join(command), "pod.json": manifest})
 
 

@@ -8,6 +8,7 @@ import pytest
 
 from memqos.adapters.fs.host import Host
 from tests.support.commands.program import CommandResult, memqos
+from tests.support.commands.reports import errors
 from tests.support.kubelet.installations import (
     CONFIG,
     FIELDS,
@@ -57,10 +58,6 @@ def on_node(files: dict[str, str], *options: str, layout: Any = kubeadm_deb) -> 
 def refusal(result: CommandResult) -> str:
     assert (result.code, result.json["findings"]) == (3, [])
     return " ".join(note["message"] for note in result.json["notes"] if note["unchecked"])
-
-
-def errors(result: CommandResult) -> list[str]:
-    return [item["code"] for item in result.json["findings"] if item["severity"] == "error"]
 
 
 def extra_args(*flags: str) -> str:

@@ -11,7 +11,8 @@ import pytest
 from memqos import plan_cgroups
 from tests.support.commands.program import CommandResult, memqos
 from tests.support.memory_manager.nodes import write_files
-from tests.support.memory_qos.plan_command import memory, plan, pod, stream
+from tests.support.memory_qos.plan_command import plan, pod_manifest, stream
+from tests.support.memory_qos.plans import resources
 
 
 HEAD = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
@@ -21,7 +22,7 @@ UPGRADE = "--kubelet-version=1.36 --diff-version=1.37"
 
 
 def pod_with(container: dict[str, Any], **spec: Any) -> dict[str, Any]:
-    document = pod("subject", **container)
+    document = pod_manifest("subject", **container)
     document["spec"] |= spec
     return document
 
@@ -30,9 +31,9 @@ WHOLE = {"memory": "1Gi", "cpu": "1"}
 PODS = {
     "guaranteed-since-1.37": pod_with({"limits": WHOLE}, resources={"requests": WHOLE}),
     "rejected-since-1.38": pod_with(
-        memory("256Mi"),
-        resources=memory(limit="1Gi"),
-        initContainers=[{"name": "init", "resources": memory("256Mi", "2Gi")}],
+        resources("256Mi"),
+        resources=resources(limit="1Gi"),
+        initContainers=[{"name": "init", "resources": resources("256Mi", "2Gi")}],
     ),
     "accepted-since-1.38": pod_with({"limits": {"memory": "1Gi", "swap": "1Gi"}}),
 }
@@ -66,7 +67,7 @@ def _files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def run(options: str, *pods: Any) -> CommandResult:
-    manifests = stream(pod(**memory("256Mi", "1Gi")), *pods)
+    manifests = stream(pod_manifest(**resources("256Mi", "1Gi")), *pods)
     return plan(manifests, "--capacity=64Gi", *options.split())
 
 

@@ -9,11 +9,14 @@ import pytest
 
 from tests.benchmarks._inputs import make_node_root
 from tests.support.commands.program import memqos
-from tests.support.memory_qos.plan_command import deployment, memory, pod, stream
+from tests.support.memory_qos.plan_command import deployment, pod_manifest, stream
+from tests.support.memory_qos.plans import resources
 
 
 def replicas(owner: str, count: int, kind: str = "StatefulSet", **resources: Any) -> list[Any]:
-    pods = [pod(f"{owner}-{kind[0].lower()}{number}", **resources) for number in range(count)]
+    pods = [
+        pod_manifest(f"{owner}-{kind[0].lower()}{number}", **resources) for number in range(count)
+    ]
     for number, item in enumerate(pods):
         item["metadata"]["uid"] = item["metadata"]["name"]
         item["metadata"]["ownerReferences"] = [{"kind": kind, "name": owner, "controller": True}]
@@ -31,9 +34,9 @@ def row_names(text: str) -> list[str]:
 
 @pytest.mark.parametrize("command", ["plan-cgroups", "list-killable"])
 def test_row_is_shared_only_with_the_same_owner_and_values(command: str) -> None:
-    sizes = memory("1Gi", "2Gi")
+    sizes = resources("1Gi", "2Gi")
     pods = replicas("web", 6, **sizes) + replicas("web", 2, "DaemonSet", **sizes)
-    pods[0]["spec"]["containers"][0]["resources"] = memory("1Gi", "3Gi")
+    pods[0]["spec"]["containers"][0]["resources"] = resources("1Gi", "3Gi")
     pods[1]["metadata"]["namespace"] = "other"
     del pods[2]["metadata"]["ownerReferences"]
 
@@ -56,7 +59,7 @@ def test_invalid_name_of_an_owner_is_not_shown() -> None:
 
 
 def test_assumed_replicas_share_a_row() -> None:
-    text = screen("plan-cgroups", [deployment("web", 20, **memory("1Gi"))], "--replicas")
+    text = screen("plan-cgroups", [deployment("web", 20, **resources("1Gi"))], "--replicas")
 
     assert row_names(text) == ["default/web (20 pods)"]
 
@@ -69,7 +72,9 @@ def test_comparison_groups_its_tables_and_findings_only_in_text(tmp_path: Path) 
     )
     pods = replicas("db", 8, limits={"memory": "2Gi", "cpu": 1})
     pods[7]["spec"]["containers"][0]["resources"] = {"limits": {"memory": "1Gi", "cpu": 1}}
-    pods += replicas("web", 6, **memory("1Gi", "2Gi")) + replicas("api", 1, **memory("1Gi", "4Gi"))
+    pods += replicas("web", 6, **resources("1Gi", "2Gi")) + replicas(
+        "api", 1, **resources("1Gi", "4Gi")
+    )
 
     text = screen("plan-cgroups", pods, "--diff", config)
     document = json.loads(screen("plan-cgroups", pods, "--diff", config, "-o", "json"))
@@ -161,7 +166,7 @@ def test_static_pods_of_the_same_name_are_one_workload() -> None:
     pods: list[Any] = []
     for number in range(16):
         for name in ("proxy", "etcd")[: 2 if number < 3 else 1]:
-            item = pod(f"{name}-node-{number}", limits={"memory": "1Gi", "cpu": 1})
+            item = pod_manifest(f"{name}-node-{number}", limits={"memory": "1Gi", "cpu": 1})
             annotations = {"kubernetes.io/config.mirror": f"{len(pods):032x}"}
             item["metadata"] |= {"uid": item["metadata"]["name"], "annotations": annotations}
             item["spec"]["nodeName"] = f"node-{number}"
@@ -184,7 +189,7 @@ def test_plan_for_several_nodes_has_all_pods_and_names_the_largest() -> None:
         for number, size in enumerate(("8Gi", "16Gi"))
     ]
 
-    text = screen("plan-cgroups", [*nodes, *replicas("web", 4, **memory("1Gi"))])
+    text = screen("plan-cgroups", [*nodes, *replicas("web", 4, **resources("1Gi"))])
 
     assert "node-1" in text.splitlines()[1]
     assert row_names(text) == ["default/web (4 pods)"]

@@ -25,7 +25,7 @@ TIERED = {
 OFF = {**KUBELET_TYPE, "featureGates": {"MemoryQoS": False}}
 
 
-def pod(
+def running_pod(
     name: str,
     uid: str,
     *,
@@ -100,19 +100,19 @@ PATHS = {
 }
 
 # For each case, the pods that produce its expected cgroup values.
-BURSTABLE = pod("b", "b", containers={"c": ("128Mi", "256Mi", ID)})
+BURSTABLE = running_pod("b", "b", containers={"c": ("128Mi", "256Mi", ID)})
 PODS: dict[str, tuple[Any, Any]] = {
     "page-rounding-is-not-a-difference": (
         TIERED,
-        pod("x", "x", containers={"c": ("100000000", None, ID)}),
+        running_pod("x", "x", containers={"c": ("100000000", None, ID)}),
     ),
     "stale-protection-still-effective": (
         OFF,
-        pod("b", "b", containers={"c": ("128Mi", None, ID)}),
+        running_pod("b", "b", containers={"c": ("128Mi", None, ID)}),
     ),
     "min-equals-max-page-cache": (
         TIERED,
-        pod("g", "g", containers={"c": ("1Gi", "1Gi", ID)}, qosClass="Guaranteed"),
+        running_pod("g", "g", containers={"c": ("1Gi", "1Gi", ID)}, qosClass="Guaranteed"),
     ),
     # This vector has no pods and no reservation policy.
     "kernel-old-but-no-high": (
@@ -227,7 +227,7 @@ def pods_of(name: str) -> bytes:
     classes = {"g": "Guaranteed", "b": "Burstable", "e": "BestEffort"}
     return pod_list(
         *(
-            pod(
+            running_pod(
                 key,
                 UIDS[key],
                 containers={

@@ -13,21 +13,15 @@ def stream(*documents: Any) -> bytes:
     return b"".join(b"---\n" + json.dumps(document).encode() + b"\n" for document in documents)
 
 
-def pod(name: str = "p", *, kind: str = "Pod", **container: Any) -> dict[str, Any]:
+def pod_manifest(name: str = "p", *, kind: str = "Pod", **container: Any) -> dict[str, Any]:
     """Make a pod of one container "c" with these resources."""
     spec = {"containers": [{"name": "c", "resources": container}]}
     return {"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
 
 
-def memory(request: str | None = None, limit: str | None = None) -> dict[str, Any]:
-    """Make container resources with a memory request and limit."""
-    named = {"requests": request, "limits": limit}
-    return {name: {"memory": value} for name, value in named.items() if value is not None}
-
-
 def deployment(name: str = "web", replicas: int = 1, **container: Any) -> dict[str, Any]:
     """Make a Deployment of one container "c" with these resources."""
-    template = {"spec": pod(name, **container)["spec"]}
+    template = {"spec": pod_manifest(name, **container)["spec"]}
     return {
         "apiVersion": "apps/v1",
         "kind": "Deployment",

@@ -22,10 +22,10 @@ from tests.support.memory_qos.audit_command import (
     counters,
     host,
     measure,
-    pod,
     pod_list,
     pods_of,
     rolled_back,
+    running_pod,
 )
 from tests.support.memory_qos.cgroups import MIB, capture, captured, changed, scenario, write_tree
 from tests.support.tools.programs import run_tool
@@ -217,7 +217,7 @@ def test_complete_rollback_exits_0(tmp_path: Path) -> None:
 
 def test_mirror_pod_is_matched_by_its_config_hash(tmp_path: Path) -> None:
     digest = "0123456789abcdef" * 2
-    mirror = pod(
+    mirror = running_pod(
         "etcd", "aaaa", containers={"etcd": ("64Mi", None, ID)},
         metadata={"annotations": dict.fromkeys(MIRROR, digest)},
     )  # fmt: skip
@@ -238,7 +238,7 @@ def test_mirror_pod_is_matched_by_its_config_hash(tmp_path: Path) -> None:
 
 
 def test_stopped_containers_need_no_cgroup(tmp_path: Path) -> None:
-    item = pod(
+    item = running_pod(
         "web", "u", containers={"app": (None, None, ID), "crashed": (None, None, "d0" * 32)}
     )
     item["status"]["containerStatuses"][1]["state"] = {"waiting": {"reason": "CrashLoopBackOff"}}
@@ -312,10 +312,10 @@ def test_known_capacity_enables_dependent_checks(option: str, tmp_path: Path) ->
 
 
 def test_pods_of_other_nodes_are_skipped(tmp_path: Path) -> None:
-    local_pod = pod("b", "b", containers={"c": ("128Mi", None, ID)})
-    gone = pod("x", "x", containers={"c": ("128Mi", None, ID)})
-    remote_pod = pod("y", "y", containers={"c": ("128Mi", None, ID)})
-    unbound_pod = pod("z", "z", containers={"c": ("128Mi", None, ID)})
+    local_pod = running_pod("b", "b", containers={"c": ("128Mi", None, ID)})
+    gone = running_pod("x", "x", containers={"c": ("128Mi", None, ID)})
+    remote_pod = running_pod("y", "y", containers={"c": ("128Mi", None, ID)})
+    unbound_pod = running_pod("z", "z", containers={"c": ("128Mi", None, ID)})
     for item, node in ((local_pod, "n1"), (gone, "n1"), (remote_pod, "n2")):
         item["spec"]["nodeName"] = node
     write_tree(tmp_path / "t", {"/kubepods/burstable/podb": {}, "/kubepods/besteffort": {}})
@@ -338,7 +338,7 @@ def node_file(path: Path, **fields: Any) -> Path:
 def test_empty_node_expects_pods_only_if_it_is_named(named: bool, tmp_path: Path) -> None:
     pods = []
     for number, node in enumerate(("n1", "n2", "n3")):
-        item = pod(f"p{number}", f"p{number}", containers={"c": ("128Mi", None, ID)})
+        item = running_pod(f"p{number}", f"p{number}", containers={"c": ("128Mi", None, ID)})
         item["spec"]["nodeName"] = node
         pods.append(item)
     write_tree(tmp_path / "t", {"/kubepods/burstable": {}, "/kubepods/besteffort": {}})
@@ -355,7 +355,7 @@ def test_empty_node_expects_pods_only_if_it_is_named(named: bool, tmp_path: Path
 
 
 def test_node_is_selected_by_the_pods_in_the_tree(tmp_path: Path) -> None:
-    item = pod("b", "b", containers={"c": ("128Mi", None, ID)})
+    item = running_pod("b", "b", containers={"c": ("128Mi", None, ID)})
     item["spec"]["nodeName"] = "n2"
     nodes = [
         {"kind": "Node", "metadata": {"name": name}, "status": {"nodeInfo": {"kubeletVersion": v}}}
@@ -414,7 +414,7 @@ def test_each_stale_file_gets_a_command(tmp_path: Path) -> None:
 
 
 def test_pod_without_status_is_still_compared(tmp_path: Path) -> None:
-    item = pod("b", "b", containers={"c": ("128Mi", None, ID)})
+    item = running_pod("b", "b", containers={"c": ("128Mi", None, ID)})
     del item["status"]
     write_tree(
         tmp_path / "t",

@@ -27,9 +27,7 @@ from tests.support.memory_qos.workloads import (
 )
 
 
-@pytest.fixture(autouse=True)
-def in_scratch_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
 
 
 def test_audit_skips_values_that_a_resize_is_changing(monkeypatch: pytest.MonkeyPatch) -> None:

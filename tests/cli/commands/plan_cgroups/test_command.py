@@ -12,7 +12,8 @@ from memqos.memory_qos.updates import When
 from memqos.reporting.rules.kubelet import REJECTED
 from tests.support.commands.program import CommandResult, memqos
 from tests.support.kubelet.header import KUBELET_HEADER, KUBELET_TYPE
-from tests.support.memory_qos.plan_command import deployment, memory, plan, pod, stream
+from tests.support.memory_qos.plan_command import deployment, plan, pod_manifest, stream
+from tests.support.memory_qos.plans import resources
 
 
 VECTORS = Path(__file__).parents[3] / "data" / "vectors" / "memoryqos.json"
@@ -147,7 +148,7 @@ def test_plan_matches_vector(case: Any, write: Any) -> None:
 
 @pytest.mark.parametrize("case", cases_of_kind("config"))
 def test_config_validation_matches_vector(case: Any, write: Any) -> None:
-    result = plan(stream(pod()), *options_of(case["input"], write))
+    result = plan(stream(pod_manifest()), *options_of(case["input"], write))
 
     rejections = [
         warning
@@ -169,7 +170,7 @@ def test_config_validation_matches_vector(case: Any, write: Any) -> None:
 
 @pytest.mark.parametrize("case", cases_of_kind("node"))
 def test_node_allocatable_matches_vector(case: Any, write: Any) -> None:
-    result = plan(stream(pod()), *options_of(case["input"], write))
+    result = plan(stream(pod_manifest()), *options_of(case["input"], write))
 
     expect = case["expect"]
     assert result.json["nodeAllocatableBytes"] == expect["allocatableAbsolute"]
@@ -208,7 +209,7 @@ def test_cgroup_paths_match_vector(case: Any, write: Any) -> None:
         "systemReserved": {"memory": "1Gi"},
         "systemReservedCgroup": inputs.get("reservedCgroup", "/system.slice"),
     }
-    manifest = pod(**memory("1Mi"))
+    manifest = pod_manifest(**resources("1Mi"))
     manifest["metadata"]["uid"] = inputs.get("podUID", "u")
     manifest["status"] = {"qosClass": inputs.get("qosClass", "Burstable")}
 
@@ -228,7 +229,7 @@ def test_cgroup_paths_match_vector(case: Any, write: Any) -> None:
 @pytest.mark.parametrize("case", cases_of_kind("quantity"))
 def test_request_quantity_matches_vector(case: Any, write: Any) -> None:
     result = plan(
-        stream(pod(**memory(case["input"]["text"]))),
+        stream(pod_manifest(**resources(case["input"]["text"]))),
         *("--kubelet-config", write("kubelet.json", TIERED)),
     )
 
@@ -275,10 +276,10 @@ def test_diff_timing_matches_vector(case: Any, write: Any) -> None:
             "systemReserved": {"memory": "1Gi"},
             "systemReservedCgroup": "/system.slice",
         }
-    resources = {"cpu": "1", "memory": "256Mi"}
+    sizes = {"cpu": "1", "memory": "256Mi"}
     pods = {
-        "pod:b": pod("b", **memory("128Mi", "256Mi")),
-        "pod:g": pod("g", requests=resources, limits=resources),
+        "pod:b": pod_manifest("b", **resources("128Mi", "256Mi")),
+        "pod:g": pod_manifest("g", requests=sizes, limits=sizes),
     }
 
     result = plan(
@@ -310,11 +311,11 @@ def test_diff_timing_matches_vector(case: Any, write: Any) -> None:
 
 
 def test_tree_output_nests_pods_by_qos_class(write: Any) -> None:
-    resources = {"cpu": "1", "memory": "1Gi"}
+    sizes = {"cpu": "1", "memory": "1Gi"}
     manifests = stream(
-        pod("b", **memory("128Mi", "256Mi")),
-        pod("g", requests=resources, limits=resources),
-        pod("e"),
+        pod_manifest("b", **resources("128Mi", "256Mi")),
+        pod_manifest("g", requests=sizes, limits=sizes),
+        pod_manifest("e"),
     )
     options = ("--kubelet-config", write("k.json", TIERED), "--capacity", "memory=32Gi")
 
@@ -337,7 +338,9 @@ def test_tree_output_nests_pods_by_qos_class(write: Any) -> None:
 def test_table_output_has_one_exact_row_per_cgroup(write: Any) -> None:
     options = ("--kubelet-config", write("k.json", TIERED), "--capacity", "memory=32Gi")
 
-    result = plan(stream(pod("b", **memory("128Mi", "256Mi"))), *options, output="table")
+    result = plan(
+        stream(pod_manifest("b", **resources("128Mi", "256Mi"))), *options, output="table"
+    )
 
     rows = [line.split() for line in result.out.splitlines()]
     assert " ".join(rows[0]) == "CGROUP QOS CLASS MIN LOW HIGH MAX SWAP.MAX OOM.GROUP"
@@ -352,7 +355,7 @@ def test_text_output_has_verdict_findings_and_summary(write: Any) -> None:
     config = {"memoryThrottlingFactor": 0.9}
 
     result = plan(
-        stream(pod("b", **memory("128Mi"))),
+        stream(pod_manifest("b", **resources("128Mi"))),
         *("--kubelet-config", write("k.json", config), "--kernel", "5.4.0"),
         output="text",
     )
@@ -367,7 +370,9 @@ def test_repeated_findings_are_grouped_and_limited(write: Any) -> None:
     config = write("k.json", {"memoryThrottlingFactor": 0.9})
     options = ("--kubelet-config", config, "--capacity", "4Gi", "--fail-on", "info")
 
-    out = plan(stream(*(pod(f"p{number}") for number in range(29))), *options, output="text").out
+    out = plan(
+        stream(*(pod_manifest(f"p{number}") for number in range(29))), *options, output="text"
+    ).out
 
     assert re.findall(r"Pod/default/p(\d+)", out) == [str(number) for number in range(25)]
     assert out.count("No action needed.") == 1
@@ -378,7 +383,7 @@ def test_rejected_config_shows_the_error_instead_of_a_table(write: Any) -> None:
     options = ("--kubelet-config", write("k.json", {"memoryThrottlingFactor": 1.5}))
 
     for output in ("text", "tree", "table"):
-        result = plan(stream(pod()), *options, output=output)
+        result = plan(stream(pod_manifest()), *options, output=output)
 
         assert result.code == 1
         assert result.out.startswith("FAIL: kubelet")
@@ -387,7 +392,7 @@ def test_rejected_config_shows_the_error_instead_of_a_table(write: Any) -> None:
 
 
 def test_diff_groups_changes_by_event(write: Any) -> None:
-    manifests = stream(pod("b", **memory("128Mi", "256Mi")))
+    manifests = stream(pod_manifest("b", **resources("128Mi", "256Mi")))
     current = ("--kubelet-config", write("now.json", TIERED))
 
     changed = plan(manifests, *current, "--diff", write("then.json", {}), "-v", output="text").out
@@ -524,7 +529,7 @@ def test_diff_reports_when_each_value_changes(
     current, version, proposed, next_version = sides
 
     result = plan(
-        stream(pod("b", **memory("128Mi", "256Mi"))),
+        stream(pod_manifest("b", **resources("128Mi", "256Mi"))),
         *("--kubelet-config", write("now.json", current), "--kubelet-version", version),
         *("--diff", write("then.json", proposed), "--diff-version", next_version),
         *("--capacity", "memory=16Gi"),
@@ -547,7 +552,9 @@ def test_diff_version_uses_the_node_in_the_manifests() -> None:
         "status": {"capacity": {"memory": "1Gi"}, "nodeInfo": {"kernelVersion": "5.4.17-el8"}},
     }
 
-    result = plan(stream(node, pod()), "--kubelet-version", "1.36", "--diff-version", "v1.37.2")
+    result = plan(
+        stream(node, pod_manifest()), "--kubelet-version", "1.36", "--diff-version", "v1.37.2"
+    )
 
     assert result.json["nodeAllocatableBytes"] == GIB
     assert codes(result) == ["kernel-livelock"]
@@ -557,7 +564,7 @@ def test_diff_fails_only_if_the_proposed_config_is_rejected(write: Any) -> None:
     wrong, right = write("wrong.json", {"memoryThrottlingFactor": 2}), write("right.json", {})
 
     for current, proposed, errors in ((wrong, right, 0), (right, wrong, 1)):
-        result = plan(stream(pod()), "--kubelet-config", current, "--diff", proposed)
+        result = plan(stream(pod_manifest()), "--kubelet-config", current, "--diff", proposed)
         assert result.code == errors
         assert codes(result).count("factor-range") == errors
 
@@ -576,10 +583,10 @@ def test_diff_fails_only_if_the_proposed_config_is_rejected(write: Any) -> None:
     ],
 )
 def test_fail_on_accepts_codes_and_severities(options: list[str], code: int, write: Any) -> None:
-    resources = {"cpu": "1", "memory": "1Gi"}
+    sizes = {"cpu": "1", "memory": "1Gi"}
     config = ("--kubelet-config", write("k.json", TIERED), "--capacity", "memory=4Gi")
 
-    assert plan(stream(pod(requests=resources, limits=resources)), *config, *options).code == code
+    assert plan(stream(pod_manifest(requests=sizes, limits=sizes)), *config, *options).code == code
 
 
 @pytest.mark.parametrize(
@@ -609,7 +616,7 @@ def test_fail_on_accepts_codes_and_severities(options: list[str], code: int, wri
     ],
 )
 def test_invalid_option_exits_2(options: list[str]) -> None:
-    result = plan(stream(pod()), *options)
+    result = plan(stream(pod_manifest()), *options)
 
     assert (result.code, result.out, result.err.count("\n")) == (2, "", 1)
 
@@ -621,14 +628,18 @@ def test_missing_manifests_and_config_exit_2() -> None:
 def test_kubelet_1_30_is_supported_only_with_the_gate_off(write: Any) -> None:
     on = write("on.json", ON)
 
-    assert plan(stream(pod()), "--kubelet-version", "1.30", "--kubelet-config", on).code == 3
-    assert plan(stream(pod()), "--kubelet-version", "1.30").code == 0
+    assert (
+        plan(stream(pod_manifest()), "--kubelet-version", "1.30", "--kubelet-config", on).code == 3
+    )
+    assert plan(stream(pod_manifest()), "--kubelet-version", "1.30").code == 0
 
 
 @pytest.mark.parametrize(("version", "expected"), [("1.27", False), ("1.28", True)])
 def test_oom_group_is_set_from_1_28(version: str, expected: bool) -> None:
     """See kubernetes/kubernetes#117793."""
-    cgroups = plan(stream(pod()), "--kubelet-version", version, "-o", "json").json["cgroups"]
+    cgroups = plan(stream(pod_manifest()), "--kubelet-version", version, "-o", "json").json[
+        "cgroups"
+    ]
 
     assert any("memory.oom.group" in cgroup["files"] for cgroup in cgroups) is expected
 
@@ -715,7 +726,7 @@ def roles(result: CommandResult) -> list[str]:
 
 
 def test_every_workload_kind_is_planned(write: Any) -> None:
-    template = {"spec": pod(**memory("1Mi"))["spec"]}
+    template = {"spec": pod_manifest(**resources("1Mi"))["spec"]}
     job = {"spec": {"template": template}}
     kinds = {
         "Deployment": "apps/v1",
@@ -750,8 +761,10 @@ def test_every_workload_kind_is_planned(write: Any) -> None:
 
 
 def test_nested_lists_and_items_without_a_kind_are_read() -> None:
-    item = pod("a")
-    bare = {key: value for key, value in pod("b").items() if key not in ("kind", "apiVersion")}
+    item = pod_manifest("a")
+    bare = {
+        key: value for key, value in pod_manifest("b").items() if key not in ("kind", "apiVersion")
+    }
     inner = {"apiVersion": "v1", "kind": "PodList", "items": [bare]}
     outer = {"apiVersion": "v1", "kind": "List", "items": [item, inner, deployment("c")]}
 
@@ -766,9 +779,9 @@ def test_nested_lists_and_items_without_a_kind_are_read() -> None:
 
 
 def test_pod_list_skips_finished_pods_and_uses_static_pod_uids() -> None:
-    live = pod("live", **memory("1Mi"))
+    live = pod_manifest("live", **resources("1Mi"))
     live["metadata"]["uid"] = "0a-1b"
-    mirror = pod("mirror")
+    mirror = pod_manifest("mirror")
     mirror["metadata"] |= {
         "uid": "its-own",
         "annotations": {
@@ -776,7 +789,7 @@ def test_pod_list_skips_finished_pods_and_uses_static_pod_uids() -> None:
             "kubernetes.io/config.source": "file",
         },
     }
-    finished_pod = {**pod("done"), "status": {"phase": "Succeeded"}}
+    finished_pod = {**pod_manifest("done"), "status": {"phase": "Succeeded"}}
     document = {"kind": "PodList", "apiVersion": "v1", "items": [live, mirror, finished_pod]}
 
     result = plan(json.dumps(document).encode(), "--cgroup-driver", "systemd")
@@ -816,7 +829,7 @@ CLUSTER_OBJECTS = {
 def test_limit_range_runtime_class_and_node_apply_in_any_order(
     order: tuple[str, ...], write: Any
 ) -> None:
-    manifest = pod("p")
+    manifest = pod_manifest("p")
     manifest["metadata"]["namespace"] = "team"
     manifest["spec"]["runtimeClassName"] = "kata"
     objects = {**CLUSTER_OBJECTS, "pod": manifest}
@@ -832,7 +845,7 @@ def test_limit_range_runtime_class_and_node_apply_in_any_order(
 
 
 def test_overhead_that_conflicts_with_the_runtime_class_is_invalid() -> None:
-    manifest = pod("p")
+    manifest = pod_manifest("p")
     manifest["spec"] |= {"runtimeClassName": "kata", "overhead": {"memory": "1Mi"}}
 
     result = plan(stream(CLUSTER_OBJECTS["class"], manifest))
@@ -841,14 +854,14 @@ def test_overhead_that_conflicts_with_the_runtime_class_is_invalid() -> None:
 
 
 def test_unknown_kinds_are_noted_or_rejected(write: Any) -> None:
-    sized = {"resources": memory(limit="1Gi")}
+    sized = {"resources": resources(limit="1Gi")}
     objects = [
         {"apiVersion": "v1", "kind": "Service"},
         {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role"},
         {"apiVersion": "monitoring.coreos.com/v1", "kind": "Prometheus", "spec": sized},
         {"apiVersion": "monitoring.coreos.com/v1", "kind": "Prometheus"},
         {"apiVersion": "apps.kruise.io/v1", "kind": "StatefulSet", "spec": sized},
-        pod(),
+        pod_manifest(),
     ]
 
     result = plan(stream(*objects), "--kubelet-config", write("k.json", {}))
@@ -862,25 +875,27 @@ def test_unknown_kinds_are_noted_or_rejected(write: Any) -> None:
     )
     assert (strict.code, strict.json["status"]) == (3, "UNKNOWN")
     assert strict.err.startswith("memqos: -: document 3: line 6: $.kind: unknown kind")
-    assert plan(stream(*objects[:2], pod()), "--fail-on-unknown-kinds").code == 0
+    assert plan(stream(*objects[:2], pod_manifest()), "--fail-on-unknown-kinds").code == 0
 
 
 @pytest.mark.parametrize(
     ("kind", "spec", "is_named"),
     [
-        ("Cluster", {"resources": memory(limit="1Gi")}, True),
+        ("Cluster", {"resources": resources(limit="1Gi")}, True),
         ("SparkApplication", {"driver": {"memory": "4g"}}, True),
         ("Runner", {"pod": {"containers": [{"name": "c"}]}}, True),
         ("Addon", {"values": "resources: {limits: {memory: 1Gi}}"}, True),
         ("Alert", {"summary": "memory is low", "inMemory": True}, False),
         ("Backup", {"resources": {"requests": {"storage": "1Gi"}}}, False),
-        ("ClusterPolicy", {"pattern": {"containers": [{"resources": memory("1Gi")}]}}, False),
+        ("ClusterPolicy", {"pattern": {"containers": [{"resources": resources("1Gi")}]}}, False),
     ],
 )
 def test_only_a_kind_with_a_size_is_said_to_create_pods(
     kind: str, spec: Any, is_named: bool
 ) -> None:
-    manifests = stream({"apiVersion": "example.com/v1", "kind": kind, "spec": spec}, pod())
+    manifests = stream(
+        {"apiVersion": "example.com/v1", "kind": kind, "spec": spec}, pod_manifest()
+    )
 
     report = plan(manifests).json
 
@@ -893,10 +908,10 @@ def test_only_a_kind_with_a_size_is_said_to_create_pods(
 def test_deployer_that_was_not_followed_is_named() -> None:
     chart = {"apiVersion": "helm.cattle.io/v1", "kind": "HelmChart", "spec": {"chart": "db"}}
 
-    report = plan(stream(chart, pod())).json
+    report = plan(stream(chart, pod_manifest())).json
 
     assert {"check": "unknown-kinds", "needs": "rendered-manifests"} in report["skippedChecks"]
-    assert "HelmChart" in plan(stream(chart, pod()), output="text").out
+    assert "HelmChart" in plan(stream(chart, pod_manifest()), output="text").out
 
 
 def test_quiet_output_names_unknown_kinds_if_there_is_no_other_workload() -> None:
@@ -908,7 +923,7 @@ def test_quiet_output_names_unknown_kinds_if_there_is_no_other_workload() -> Non
     assert alone.code == 0
     assert "WorkerGroup.example.com" in alone.out
     assert "WorkerGroup" in plan(stream(group), "-q", output="json").err
-    assert "WorkerGroup" not in plan(stream(group, pod()), "-q", output="json").err
+    assert "WorkerGroup" not in plan(stream(group, pod_manifest()), "-q", output="json").err
 
 
 @pytest.mark.parametrize(
@@ -917,7 +932,7 @@ def test_quiet_output_names_unknown_kinds_if_there_is_no_other_workload() -> Non
 def test_validate_option_controls_unknown_fields(
     validate: str, code: int, notes: int, write: Any
 ) -> None:
-    manifest = pod()
+    manifest = pod_manifest()
     manifest["spec"]["containers"][0]["imag"] = "app"
     config = write("k.json", {"podsPerCores": 1, "maxPods": 5})
 
@@ -939,9 +954,9 @@ def test_kustomization_file_is_not_a_manifest(tmp_path: Path) -> None:
 def test_directory_is_read_recursively_in_sorted_order(tmp_path: Path) -> None:
     for directory, name in (("c", "fourth"), ("b", "third")):
         (tmp_path / directory).mkdir()
-        (tmp_path / directory / "x.yml").write_bytes(stream(pod(name)))
-    (tmp_path / "a.json").write_text(json.dumps(pod("first")))
-    (tmp_path / "a.yaml").write_bytes(stream(pod("second")))
+        (tmp_path / directory / "x.yml").write_bytes(stream(pod_manifest(name)))
+    (tmp_path / "a.json").write_text(json.dumps(pod_manifest("first")))
+    (tmp_path / "a.yaml").write_bytes(stream(pod_manifest("second")))
     (tmp_path / "notes.txt").write_text("kind: [")
     (tmp_path / "values.yaml").write_text("replicas: 3\non: push\n")
     (tmp_path / "list.json").write_text("[1]")
@@ -961,10 +976,16 @@ def test_directory_is_read_recursively_in_sorted_order(tmp_path: Path) -> None:
 
 
 def test_repeated_and_generated_names_are_separate_pods() -> None:
-    generated = {**pod(), "metadata": {"generateName": "job-"}}
+    generated = {**pod_manifest(), "metadata": {"generateName": "job-"}}
 
     result = plan(
-        stream(pod(**memory("1Mi")), deployment(), pod(**memory("2Mi")), generated, generated)
+        stream(
+            pod_manifest(**resources("1Mi")),
+            deployment(),
+            pod_manifest(**resources("2Mi")),
+            generated,
+            generated,
+        )
     )
 
     assert roles(result) == [
@@ -975,7 +996,7 @@ def test_repeated_and_generated_names_are_separate_pods() -> None:
 
 def test_owned_objects_are_skipped_if_their_controller_is_present() -> None:
     owner = {"kind": "ReplicaSet", "name": "web-1", "controller": True}
-    replica = pod("web-1-a")
+    replica = pod_manifest("web-1-a")
     replica["metadata"]["ownerReferences"] = [owner]
     replica_set = {**deployment("web-1"), "kind": "ReplicaSet"}
     replica_set["metadata"] |= {
@@ -990,10 +1011,10 @@ def test_owned_objects_are_skipped_if_their_controller_is_present() -> None:
 
 
 def test_replicas_are_summed_but_reported_once(write: Any) -> None:
-    resources = {"cpu": "1", "memory": "1Gi"}
-    web = deployment(replicas=3, requests=resources, limits=resources)
-    daemon = {**deployment("d", 7, **memory("1Gi")), "kind": "DaemonSet"}
-    gone = deployment("gone", 0, **memory("1Gi"))
+    sizes = {"cpu": "1", "memory": "1Gi"}
+    web = deployment(replicas=3, requests=sizes, limits=sizes)
+    daemon = {**deployment("d", 7, **resources("1Gi")), "kind": "DaemonSet"}
+    gone = deployment("gone", 0, **resources("1Gi"))
     options = ("--kubelet-config", write("k.json", TIERED), "--capacity", "memory=64Gi")
 
     each = plan(stream(web, daemon, gone), *options)
@@ -1017,7 +1038,7 @@ def test_huge_replica_count_fails_only_with_replicas_option() -> None:
 
 
 def test_sums_are_capped_at_int64(write: Any) -> None:
-    manifest = pod(**memory("8Ei"))
+    manifest = pod_manifest(**resources("8Ei"))
     (container,) = manifest["spec"]["containers"]
     manifest["spec"]["containers"].append({**container, "name": "other"})
 
@@ -1044,9 +1065,9 @@ def test_capacity_overrides_node_file_which_overrides_manifests(write: Any) -> N
     }
     file = write("node.json", {"kind": "List", "items": [other, other]})
 
-    in_stream = plan(stream(CLUSTER_OBJECTS["node"], pod()))
-    from_file = plan(stream(CLUSTER_OBJECTS["node"], pod()), "--node-file", file)
-    overridden = plan(stream(pod()), "--node-file", file, "--capacity", "memory=4Gi")
+    in_stream = plan(stream(CLUSTER_OBJECTS["node"], pod_manifest()))
+    from_file = plan(stream(CLUSTER_OBJECTS["node"], pod_manifest()), "--node-file", file)
+    overridden = plan(stream(pod_manifest()), "--node-file", file, "--capacity", "memory=4Gi")
 
     assert in_stream.json["nodeAllocatableBytes"] == 8 * GIB
     assert from_file.json["nodeAllocatableBytes"] == 16 * GIB
@@ -1059,18 +1080,20 @@ def test_capacity_overrides_node_file_which_overrides_manifests(write: Any) -> N
 
 def test_node_file_without_a_linux_node_exits_3(write: Any) -> None:
     service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}}
-    result = plan(stream(pod()), "--node-file", write("service.json", service))
+    result = plan(stream(pod_manifest()), "--node-file", write("service.json", service))
 
     assert result.code == 3
     assert "service.json: the file has no v1 Node" in result.err
     windows = {"metadata": {"name": "w"}, "status": {"nodeInfo": {"operatingSystem": "windows"}}}
-    result = plan(stream(pod()), "--node-file", write("w.json", {"kind": "Node", **windows}))
+    result = plan(
+        stream(pod_manifest()), "--node-file", write("w.json", {"kind": "Node", **windows})
+    )
     assert (result.code, result.err) == (3, "memqos: node w runs Windows, which has no cgroups\n")
 
 
 @pytest.mark.parametrize(("name", "drained"), [("node-7", "node-7"), (None, "NODE")])
 def test_drain_command_names_the_node_of_the_pods(name: Any, drained: str, write: Any) -> None:
-    manifest = pod(**memory("1Gi", "2Gi"))
+    manifest = pod_manifest(**resources("1Gi", "2Gi"))
     manifest["spec"]["nodeName"] = name
     files = [write("now.json", {"memoryThrottlingFactor": 0.9}), write("then.json", OFF)]
     result = plan(stream(manifest), "--kubelet-config", files[0], "--diff", files[1])
@@ -1084,7 +1107,7 @@ def test_drain_command_names_the_node_of_the_pods(name: Any, drained: str, write
 def test_unknown_cgroup_driver_exits_3(text: str, tmp_path: Path) -> None:
     (tmp_path / "k.yaml").write_text(f"{KUBELET_HEADER}{text}\n")
 
-    result = plan(stream(pod()), "--kubelet-config", tmp_path / "k.yaml")
+    result = plan(stream(pod_manifest()), "--kubelet-config", tmp_path / "k.yaml")
 
     assert (result.code, result.json["status"], result.err.count("\n")) == (3, "UNKNOWN", 1)
     assert f"{tmp_path}/k.yaml: line 3: $.cgroupDriver: " in result.err
@@ -1099,7 +1122,7 @@ def test_unknown_cgroup_driver_exits_3(text: str, tmp_path: Path) -> None:
     ],
 )
 def test_mistyped_capacity_gets_a_suggestion(capacity: str, message: str) -> None:
-    result = plan(stream(pod()), "--capacity", capacity)
+    result = plan(stream(pod_manifest()), "--capacity", capacity)
 
     assert (result.code, result.out) == (2, "")
     assert message in result.err
@@ -1107,7 +1130,7 @@ def test_mistyped_capacity_gets_a_suggestion(capacity: str, message: str) -> Non
 
 @pytest.mark.parametrize("option", ["--kubelet-config", "--diff", "--node-file", "-f"])
 def test_missing_file_exits_3_with_its_name(option: str, tmp_path: Path) -> None:
-    result = plan(stream(pod()), option, tmp_path / "missing")
+    result = plan(stream(pod_manifest()), option, tmp_path / "missing")
 
     assert (result.code, result.json["status"], result.err.count("\n")) == (3, "UNKNOWN", 1)
     assert str(tmp_path / "missing") in result.err
@@ -1117,7 +1140,7 @@ def test_missing_file_exits_3_with_its_name(option: str, tmp_path: Path) -> None
 def test_oversized_pod_is_reported_once(tmp_path: Path, output: str) -> None:
     config, pods = tmp_path / "kubelet.json", tmp_path / "pods.yaml"
     config.write_text(json.dumps(TIERED))
-    pods.write_bytes(stream(pod(**memory("17Gi", "34Gi"))))
+    pods.write_bytes(stream(pod_manifest(**resources("17Gi", "34Gi"))))
 
     result = memqos(
         *("plan-cgroups", str(pods), "--kubelet-config", str(config)),

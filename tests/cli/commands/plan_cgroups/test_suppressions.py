@@ -10,9 +10,7 @@ from tests.support.commands.program import CommandResult, memqos
 from tests.support.memory_qos.plans import pod, resources
 
 
-@pytest.fixture(autouse=True)
-def _workspace(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
 
 
 def plan(workload: Any, *options: str) -> CommandResult:

@@ -29,6 +29,9 @@ from tests.support.memory_qos.workloads import (
 )
 
 
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
+
+
 API_VERSION = "kubelet.config.k8s.io/v1beta1"
 SWAP: dict[str, Any] = {"memorySwap": {"swapBehavior": "LimitedSwap"}, "failSwapOn": False}
 STATIC: dict[str, Any] = {
@@ -36,11 +39,6 @@ STATIC: dict[str, Any] = {
     "reservedMemory": [{"numaNode": 0, "limits": {"memory": "100Mi"}}],
 }
 GUARANTEED = {"limits": {"cpu": "2", "memory": "4Gi"}}
-
-
-@pytest.fixture(autouse=True)
-def in_scratch_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
 
 
 def test_swap_fails_a_complete_configuration_that_does_not_allow_it() -> None:

@@ -12,14 +12,12 @@ from tests.support.memory_qos.audit_command import pod_list
 from tests.support.memory_qos.workloads import FACTOR, GATE_OFF, TIERED, plan, workload
 
 
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
+
+
 THROTTLE = "--memory-throttling-factor"
 PROTECT = "--memory-reservation-policy"
 QOS = {"MemoryQoS": True}
-
-
-@pytest.fixture(autouse=True)
-def in_scratch_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,9 @@ from tests.support.commands.program import memqos
 from tests.support.memory_manager.nodes import KUBELET
 
 
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
+
+
 NODES = CASES / "validate-checkpoint"
 
 
@@ -19,11 +22,6 @@ def starts(*command):
     result = memqos(*command, "--textfile", "memqos.prom", "-o", "json")
     samples = re.findall(r"(?m)^memqos_kubelet_starts (.*)", Path("memqos.prom").read_text())
     return result.code, result.json["kubeletStarts"], list(map(float, samples))
-
-
-@pytest.fixture(autouse=True)
-def _in_empty_directory(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,8 @@ import pytest
 from tests.support.commands.program import CommandResult, memqos
 from tests.support.kubelet.header import KUBELET_HEADER
 from tests.support.memory_qos.cgroups import MIB, write_tree
-from tests.support.memory_qos.plan_command import deployment, memory, plan, pod, stream
+from tests.support.memory_qos.plan_command import deployment, plan, pod_manifest, stream
+from tests.support.memory_qos.plans import resources
 
 
 EXAMPLES = Path(__file__).parents[4] / "examples" / "ci"
@@ -61,7 +62,7 @@ def test_every_reason_for_no_swap_is_shown(tmp_path: Path) -> None:
     config.write_text(
         KUBELET_HEADER + "failSwapOn: false\nmemorySwap: {swapBehavior: LimitedSwap}"
     )
-    pods = [*map(pod, "abcdefg"), pod("last", **memory("1Gi", "1Gi"))]
+    pods = [*map(pod_manifest, "abcdefg"), pod_manifest("last", **resources("1Gi", "1Gi"))]
 
     result = plan(
         stream(*pods), "--kubelet-config", config, "--capacity", "8Gi,swap=4Gi", output="text"
@@ -85,14 +86,14 @@ def test_failing_table_output_names_the_finding_on_stderr() -> None:
 
 
 def test_pod_level_limit_gets_its_own_row() -> None:
-    manifest = pod(**memory("1Gi", "1Gi"))
-    manifest["spec"]["resources"] = memory("2Gi", "3Gi")
+    manifest = pod_manifest(**resources("1Gi", "1Gi"))
+    manifest["spec"]["resources"] = resources("2Gi", "3Gi")
 
     assert "default/p (whole pod) Burstable 3Gi" in rows(plan(stream(manifest), output="text"))
 
 
 def test_workloads_with_the_same_name_keep_their_kind() -> None:
-    result = plan(stream(pod("web"), deployment("web")), output="text")
+    result = plan(stream(pod_manifest("web"), deployment("web")), output="text")
 
     assert "\nPod/default/web " in result.out
     assert "\nDeployment/default/web " in result.out
@@ -106,7 +107,7 @@ def test_node_name_selects_the_node_and_its_pods() -> None:
             "metadata": {"name": name},
             "status": {"capacity": {"memory": capacity}},
         }
-        bound_pod = pod(name)
+        bound_pod = pod_manifest(name)
         bound_pod["spec"]["nodeName"] = name
         objects += [node, bound_pod]
 
