@@ -1,8 +1,8 @@
 """Reuse what Helm and Kustomize have printed in an earlier scan. memqos' rules always run afresh.
 
 A target is *private* if its tool reads or prints an unencrypted Secret, or reads a file that Git
-ignores. Its output is never stored. That output can become the values, patches or variables of
-other targets, which are then private too.
+ignores or filters. Its output is never stored. That output can become the values, patches or
+variables of other targets, which are then private too.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from memqos.adapters.fs.files import read_file
 from memqos.adapters.repository.boundary import repository_root
 from memqos.adapters.repository.cache_directory import CacheDirectory, controlling_repository
 from memqos.adapters.repository.cache_keys import ToolFiles, run_key
-from memqos.adapters.repository.git import IgnoredPaths
+from memqos.adapters.repository.git import PrivatePaths
 from memqos.errors import MemqosError
 from memqos.repository.output.cache_rules import has_plain_secret
 from memqos.repository.search.inventory import Inventory
@@ -50,7 +50,7 @@ class ToolCache:
         if path is not None and not controlling_repository(path, inventory.named, start):
             self._directory = CacheDirectory(path)
         self._private_names: set[str] = set()
-        self._may_be_ignored = cache(IgnoredPaths().may_include)
+        self._has_private_path = cache(PrivatePaths().may_include)
         self._is_private_file = cache(self._check_file)
 
     def for_targets(self, *targets: Target) -> GetOutput:
@@ -71,14 +71,14 @@ class ToolCache:
     def _output_of(
         self, run: ToolRun, directory: CacheDirectory, targets: Sequence[Target]
     ) -> bytes:
-        # Git can have started to ignore a file since its output was stored.
-        is_ignored = any(map(self._has_ignored_file, run.inputs))
-        key = None if is_ignored else _key_of(run)
+        # Git can have started to ignore or filter a file since its output was stored.
+        reads_private_path = any(map(self._reads_private_path, run.inputs))
+        key = None if reads_private_path else _key_of(run)
         if key and (output := directory.read(key)) is not None:
             return output
         # This comes first, because a tool can leave files in its home directory.
         try:
-            is_private = is_ignored or any(files.has_secret for files in run.inputs)
+            is_private = reads_private_path or any(files.has_secret for files in run.inputs)
             is_helm = os.path.basename(run.argv[0]) == "helm"
             is_repeatable = not (is_helm and any(files.reads_clock for files in run.inputs))
         except OSError, MemqosError:
@@ -99,9 +99,9 @@ class ToolCache:
             return True
         return any(map(self._is_private_file, target.sources))
 
-    def _has_ignored_file(self, files: ToolFiles) -> bool:
+    def _reads_private_path(self, files: ToolFiles) -> bool:
         workspace = files.workspace
-        return any(self._may_be_ignored(real, workspace.root) for real in workspace.originals)
+        return any(self._has_private_path(real, workspace.root) for real in workspace.originals)
 
     def _check_file(self, name: str) -> bool:
         """Return whether one of `Target.sources` is a private file, or a pipe."""
@@ -109,8 +109,9 @@ class ToolCache:
             return False  # It is the name of a target.
         real = os.path.realpath(name)
         with suppress(MemqosError):
-            is_ignored = self._may_be_ignored(real, repository_root(os.path.dirname(real)))
-            return is_ignored or has_plain_secret(read_file(real), if_invalid=False)
+            if self._has_private_path(real, repository_root(os.path.dirname(real))):
+                return True
+            return has_plain_secret(read_file(real), if_invalid=False)
         return True
 
 

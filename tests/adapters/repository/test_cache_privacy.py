@@ -1,4 +1,4 @@
-"""Nothing from an unencrypted Secret or from a file that Git ignores gets into the cache."""
+"""The cache gets nothing from an unencrypted Secret, or a file that Git ignores or filters."""
 
 import base64
 import json
@@ -145,9 +145,19 @@ PRIVATE = {
 }
 
 
-@pytest.mark.parametrize("name", PRIVATE)
-def test_private_text_is_not_stored_but_other_targets_are(name, tool_cache):
-    write_files(CHART | BYSTANDER | PRIVATE[name] | {".gitignore": "local.*"})
+FILTER = {".gitattributes": "local.* filter=git-crypt diff=git-crypt"}
+WITH_LOCAL_FILE = [name for name, files in PRIVATE.items() if "/local." in "/" + "/".join(files)]
+
+
+@pytest.mark.parametrize(
+    ("name", "git_rules"),
+    [
+        *(pytest.param(name, {".gitignore": "local.*"}, id=name) for name in PRIVATE),
+        *(pytest.param(name, FILTER, id=f"{name}, filtered") for name in WITH_LOCAL_FILE),
+    ],
+)
+def test_private_text_is_not_stored_but_other_targets_are(name, git_rules, tool_cache):
+    write_files(CHART | BYSTANDER | PRIVATE[name] | git_rules)
     if name.startswith("link"):
         Path("app/link.yaml").symlink_to("local.txt")
 
@@ -177,8 +187,28 @@ def test_file_that_git_starts_to_ignore_is_not_stored_again(tool_cache):
     assert tool_cache.entries == before
 
 
-def test_file_that_a_submodule_ignores_is_not_stored(tool_cache):
-    write_files({"kustomization.yaml": "resources: [sub/local.yaml]", "sub/.gitignore": "local.*"})
+@pytest.mark.parametrize(
+    ("file", "rules", "is_stored"),
+    [
+        (".gitattributes", "[attr]hidden filter=crypt\napp/** hidden", False),
+        ("app/.gitattributes", "*.yaml filter=transcrypt", False),
+        (".git/info/attributes", "web.yaml filter=git-crypt-prod", False),
+        (".gitattributes", "* text=auto eol=lf", True),
+        (".gitattributes", "* filter=git-crypt\napp/** !filter", True),
+        (".gitattributes", "* filter=git-crypt\napp/** -filter", True),
+    ],
+)
+def test_committed_file_is_stored_unless_it_has_a_filter(file, rules, is_stored, tool_cache):
+    write_files({"app/kustomization.yaml": "resources: [web.yaml]", "app/web.yaml": deployment()})
+    subprocess.run(["git", "add", "."], check=True)
+    write_files({file: rules})
+
+    assert (tool_cache.plan().code, bool(tool_cache.entries)) == (0, is_stored)
+
+
+@pytest.mark.parametrize(("file", "rules"), [(".gitignore", "local.*"), *FILTER.items()])
+def test_file_that_a_submodule_ignores_or_filters_is_not_stored(file, rules, tool_cache):
+    write_files({"kustomization.yaml": "resources: [sub/local.yaml]", f"sub/{file}": rules})
     write_files({"sub/local.yaml": deployment()})
     subprocess.run(["git", "init", "-q", "sub"], check=True)
 
