@@ -8,6 +8,8 @@ import pytest
 
 from tests.support.commands.program import CommandResult, memqos
 from tests.support.memory_qos.plans import pod, resources
+from tests.support.repository.gitops import helm_release, limit, to_yaml
+from tests.support.repository.repositories import deployment, write_files
 
 
 pytestmark = pytest.mark.usefixtures("in_tmp_path")
@@ -96,3 +98,40 @@ def test_ignore_rule_that_needs_a_pod_is_not_reported_as_unused_without_pods() -
 
     assert "limit-too-small" in notes
     assert "request-above-allocatable" not in notes
+
+
+REMOTE_CHART = {"spec": {"chart": "db", "sourceRef": {"kind": "HelmRepository", "name": "charts"}}}
+MISSING_PODS = {
+    "remote chart": {"db.yaml": to_yaml(helm_release(chart=REMOTE_CHART, values=limit("1Gi")))},
+    "template": {"db.yaml.j2": deployment("{{ size }}", "db")},
+    "invalid workload": {"db.yaml": deployment("1GB", "db")},
+}
+
+
+def is_called_unused(code: str, pattern: str, path: str = ".") -> bool:
+    rule = {"code": code, "object": pattern, "reason": "accepted"}
+    write_files({".memqos.yaml": json.dumps({"ignore": [rule]})})
+    options = ("--memory-reservation-policy=TieredReservation", "-o", "json")
+    notes = memqos("plan-cgroups", path, *options).json["notes"]
+    return any(f"rule for {code}" in note["message"] for note in notes)
+
+
+@pytest.mark.parametrize("missing", MISSING_PODS)
+@pytest.mark.parametrize("code", ["min-equals-max", "empty-shared-pool", "limit-too-small"])
+def test_ignore_rule_is_called_unused_only_if_its_pod_was_planned(code: str, missing: str) -> None:
+    write_files({"web.yaml": deployment()})
+    assert is_called_unused(code, "*/db")
+
+    write_files(MISSING_PODS[missing])
+
+    assert not is_called_unused(code, "*/db")
+    assert not is_called_unused(code, "Deployment/default/*")
+    assert is_called_unused(code, "Deployment/default/web")
+    assert is_called_unused(code, "Deployment/default/web/app")
+
+
+def test_run_on_one_folder_does_not_call_the_rule_for_another_unused() -> None:
+    write_files({f"{name}/app.yaml": deployment("8Mi", name) for name in ("db", "web")})
+
+    assert not is_called_unused("limit-too-small", "Deployment/default/db", "web")
+    assert is_called_unused("empty-shared-pool", "Deployment/default/web", "web")
