@@ -36,7 +36,7 @@ def entries_outside_audit(audit: Audit, baseline: Baseline) -> set[BaselineEntry
     pods = {label.partition(" ")[0] for label in labels}
 
     def is_checked(entry: BaselineEntry) -> bool:
-        if entry.code not in codes or entry.file:  # Only a plan names the file of a finding.
+        if entry.code not in codes or entry.file or entry.source:  # Only a plan has those.
             return False
         if entry.path:
             return entry.path in audit.protected

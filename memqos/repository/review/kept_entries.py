@@ -2,13 +2,13 @@
 
 An entry goes only if the run has checked its place, and its finding is gone. For a part of a
 repository, that leaves a doubt: an overlay, a deployer or a LimitRange in another folder can cause
-a finding that points into that part. A run on the whole repository settles it.
+a finding that points into that part, and a file can have moved to another folder. A run on the
+whole repository settles it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import NamedTuple
 
 from memqos.reporting.baseline import (
     Baseline,
@@ -19,15 +19,8 @@ from memqos.reporting.baseline import (
     entry_for,
 )
 from memqos.reporting.findings import expand_findings
-from memqos.reporting.report import Report
-from memqos.repository.review.checked_part import CheckedPart
-
-
-class Run(NamedTuple):
-    """What a run has checked, and what it has found there."""
-
-    part: CheckedPart
-    report: Report
+from memqos.repository.review.checked_part import Run
+from memqos.repository.review.moved_entries import moved_entries
 
 
 def sort_entries(
@@ -35,27 +28,32 @@ def sort_entries(
 ) -> tuple[set[BaselineEntry], set[BaselineEntry]]:
     """Return the entries that a run has not checked, and those that it seems to make needless."""
     findings = expand_findings(run.report.findings)
-    renewed = {
-        entry_for(finding)._replace(severity="")
-        for finding in findings
-        if finding.pod not in run.part.piped_subjects
-    }
+    renewed = {entry_for(item)._replace(severity="") for item in findings if not item.pipe}
     unchecked, doubtful = set(), set()
     for entry in entries_in(baseline):
         if entry._replace(severity="") in renewed:
             continue
-        if entry.path or entry.code in unchecked_codes or not run.part.covers(entry):
+        is_checked = run.part.covers(entry) or run.part.may_have_piped(entry)
+        if entry.path or entry.code in unchecked_codes or not is_checked:
             unchecked.add(entry)
         elif entry.file:  # Any other came from a pipe, which no folder affects.
             doubtful.add(entry)
     return unchecked, doubtful
 
 
-def still_needed(doubtful: set[BaselineEntry], run: Run, whole: Run | None) -> set[BaselineEntry]:
-    """Return those of some entries that must stay, given a run on the whole repository if any."""
-    piped = {entry for entry in doubtful if entry.pod in run.part.piped_subjects}
+def still_needed(
+    doubtful: set[BaselineEntry], baseline: Baseline, run: Run, whole: Run | None
+) -> set[BaselineEntry]:
+    """Return those of some entries that must stay, given a run on the whole repository if any.
+
+    An entry whose mistake has moved gets the new file.
+    """
+    piped = {entry for entry in doubtful if not run.part.covers(entry)}
     if whole is None:
-        from_elsewhere = set(filter(run.part.may_come_from_elsewhere, doubtful))
-        return from_elsewhere | entries_in_use(baseline_of(piped), run.report)
-    hidden = set(filter(whole.part.may_hide, doubtful - piped))
-    return hidden | entries_in_use(baseline_of(doubtful), whole.report)
+        return piped.union(filter(run.part.may_come_from_elsewhere, doubtful))
+    moved = set(moved_entries(doubtful, baseline, run, whole).values())
+    if whole is run:  # Its own findings renew the entries that are in use.
+        return moved | piped
+    hidden = set(filter(whole.part.may_hide, doubtful))
+    hidden.update(entry for entry in piped if not whole.part.covers(entry))
+    return moved | hidden | entries_in_use(baseline_of(doubtful), whole.report)

@@ -7,7 +7,12 @@ from glob import escape
 import pytest
 
 from memqos.base.subjects import Subject
-from memqos.reporting.baseline import baseline_document, is_accepted, parse_baseline
+from memqos.reporting.baseline import (
+    accepting_entries,
+    baseline_document,
+    is_accepted,
+    parse_baseline,
+)
 from memqos.reporting.findings import Finding
 from memqos.reporting.report import Report
 from memqos.reporting.rules.manifests import INVALID_WORKLOAD
@@ -66,9 +71,8 @@ def test_reports_baselines_and_ignore_rules_keep_the_text_of_any_subject() -> No
     for text in random_texts(500):
         finding = Finding(rule=INVALID_WORKLOAD, message="It is invalid.", pod=text)
         report = Report(findings=[finding, other])
-        document = baseline_document(
-            Report(findings=[finding]), (), is_piped=lambda _: False, earlier={}, unchecked=()
-        )
+        entries = accepting_entries(Report(findings=[finding]), (), earlier={}, unchecked=())
+        document = baseline_document(entries)
         baseline = parse_baseline([document])
 
         assert report.to_dict()["findings"][0]["pod"] == document["findings"][0]["pod"] == text

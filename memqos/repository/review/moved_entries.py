@@ -1,0 +1,112 @@
+"""Find the new file of an accepted mistake that is no longer in the file of its entry.
+
+The same mistake in an object of the same name, but in another file, has two explanations. Either
+the object has moved, or it is a *namesake*, such as the one in prod for an entry from staging.
+Only a run that has checked both files can tell which.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Collection, Iterable
+
+from memqos.base.subjects import Subject
+from memqos.reporting.baseline import (
+    Baseline,
+    BaselineEntry,
+    baseline_of,
+    entries_for_namesakes,
+    entries_in_use,
+    entry_for,
+    matching_entries,
+)
+from memqos.reporting.findings import expand_findings
+from memqos.reporting.report import Report
+from memqos.repository.review.checked_part import Absence, CheckedPart, Run
+
+
+def entries_in_other_files(baseline: Baseline, report: Report) -> set[BaselineEntry]:
+    """Return the unused entries that only their file keeps from accepting a finding."""
+    entries = {
+        entry
+        for finding in expand_findings(report.findings)
+        if not any(matching_entries(finding, baseline))
+        for entry in entries_for_namesakes(finding, baseline)
+        if _can_move(entry)
+    }
+    return entries and entries - entries_in_use(baseline, report)
+
+
+def moved_entries(
+    entries: Iterable[BaselineEntry], baseline: Baseline, run: Run, whole: Run
+) -> dict[BaselineEntry, BaselineEntry]:
+    """Map each of some entries whose mistake has moved to the entry with its new file.
+
+    Args:
+        entries: The entries to look for.
+        baseline: All entries.
+        run: The user's run.
+        whole: A run on the whole repository. A deployer there can give an object another name.
+    """
+    movable = set(filter(_can_move, entries))
+    unused = baseline_of(movable - entries_in_use(baseline, whole.report))
+    files: dict[BaselineEntry, set[str]] = {}
+    taken: dict[BaselineEntry, set[str]] = {}  # The mistakes there have entries of their own.
+    for finding in expand_findings((*run.report.findings, *whole.report.findings)):
+        if finding.pipe or not finding.location:
+            continue
+        found = taken if any(matching_entries(finding, baseline)) else files
+        for entry in entries_for_namesakes(finding, unused):
+            found.setdefault(entry, set()).add(entry_for(finding).file)
+
+    moved = {}
+    for entry, candidates in files.items():
+        likely = _new_files(entry, candidates, taken.get(entry, ()), whole.part)
+        # Of equally likely files, only one can have the accepted mistake. The user can name it.
+        match list(filter(run.part.names_file, likely)) or likely:
+            case [file]:
+                moved[entry] = entry._replace(file=file)
+    return moved
+
+
+def _can_move(entry: BaselineEntry) -> bool:
+    """Return whether an object's entry has a file, and a name that does not select a definition.
+
+    Such a name shows that there were namesakes. If its definition is gone, a mistake in one of
+    those would look like a move.
+    """
+    return bool(entry.pod and entry.file) and Subject.parse(entry.pod).definition is None
+
+
+def _new_files(
+    entry: BaselineEntry, candidates: Collection[str], taken: Collection[str], part: CheckedPart
+) -> list[str]:
+    """Return the files, among those with the same mistake, that can have the entry's object."""
+    absence = part.missing_files.get(entry.file)
+    if absence is Absence.OUTSIDE:
+        # A temporary file, or a checkout on another machine, has another path in each run.
+        return [
+            file for file in candidates if part.is_outside(file) or entry.file.endswith(f"/{file}")
+        ]
+    if absence is not Absence.UNKNOWN and not part.covers(entry):
+        return []
+
+    definitions = part.definitions_of(entry)
+
+    def definitions_in(file: str) -> list[frozenset[str]]:
+        return [files for files in definitions if part.real_path(file) in files]
+
+    # A finding can also pass from one file of a definition to another, as from a base to a patch.
+    if own := definitions_in(entry.file):
+        return [file for file in candidates if definitions_in(file) == own]
+    if absence is None and not definitions:  # The whole repository has another name for it.
+        return []
+
+    def nearness(path: str) -> int:
+        return len(posixpath.commonpath([path, part.real_path(entry.file)]))
+
+    # If a correct definition is nearer to the old file, the mistake was probably fixed there.
+    with_mistake = {part.real_path(file) for file in (*candidates, *taken)}
+    correct = [path for files in definitions if files.isdisjoint(with_mistake) for path in files]
+    nearest = max(map(nearness, (*correct, *map(part.real_path, candidates))))
+    return [file for file in candidates if nearness(part.real_path(file)) == nearest]

@@ -1,0 +1,334 @@
+"""An entry of a baseline belongs to its file or to its piped job, and follows a move."""
+
+import json
+import shutil
+import subprocess
+from contextlib import chdir
+from pathlib import Path
+
+import pytest
+
+from tests.support.commands.program import memqos
+from tests.support.repository.baselines import entries, reported, write_baseline
+from tests.support.repository.gitops import helm_release, limit, to_yaml
+from tests.support.repository.repositories import deployment, write_files
+
+
+WRONG, RIGHT = deployment("512m"), deployment()
+STAGING, PROD = "staging/web.yaml", "prod/web.yaml"
+OLD_PIPED = {
+    "code": "limit-below-page",
+    "pod": "Deployment/default/web",
+    "container": "app",
+    "severity": "error",
+}
+
+
+@pytest.fixture(autouse=True)
+def _repository(work_tree):
+    git("init", "-q", work_tree)
+
+
+@pytest.fixture(params=["git", "no-git"])
+def _with_and_without_git(request, _repository):
+    if request.param == "no-git":
+        shutil.rmtree(".git")
+
+
+def git(*arguments):
+    identity = ("-c", "user.name=a", "-c", "user.email=a@example.com")
+    subprocess.run(["git", *identity, *arguments], check=True, capture_output=True)
+
+
+def move(old, new):
+    Path(new).parent.mkdir(parents=True, exist_ok=True)
+    Path(old).rename(new)
+
+
+def store(*findings):
+    document = {"apiVersion": "memqos/v1", "kind": "Baseline", "findings": findings}
+    write_files({"baseline.json": json.dumps(document)})
+
+
+def job(name):
+    return ("-", f"--source-dir={name}") if name else ("-",)
+
+
+@pytest.mark.usefixtures("_with_and_without_git")
+@pytest.mark.parametrize("staging", [WRONG, RIGHT], ids=["still wrong", "fixed"])
+@pytest.mark.parametrize("part", [["prod"], [PROD], ["."], [".", "--exclude=staging"]])
+def test_entry_does_not_accept_a_namesake(part, staging):
+    write_files({STAGING: WRONG, PROD: RIGHT})
+    write_baseline("staging")
+    write_files({STAGING: staging, PROD: WRONG})
+
+    assert reported(*part) == {PROD}
+
+
+@pytest.mark.parametrize("staging", ["512m", "1Gi"])
+def test_entry_of_a_release_does_not_accept_a_namesake(staging):
+    def release(size):
+        source = {"kind": "HelmRepository", "name": "charts"}
+        chart = {"spec": {"chart": "web", "sourceRef": source}}
+        return to_yaml(helm_release(chart=chart, values=limit(size)))
+
+    write_files({STAGING: release("512m"), PROD: release("1Gi")})
+    write_baseline("staging")
+    write_files({STAGING: release(staging), PROD: release("512m")})
+
+    assert reported("prod") == reported(".") == {PROD}
+
+
+def test_entry_of_an_excluded_folder_stays_and_does_not_accept_a_namesake():
+    write_files({STAGING: WRONG, PROD: RIGHT})
+    write_baseline("staging")
+    write_files({".memqos.yaml": "exclude: staging"})
+    write_baseline(".")
+    write_files({PROD: WRONG})
+
+    assert (entries("file"), reported(".")) == ([STAGING], {PROD})
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+@pytest.mark.parametrize("staging", ["still wrong", "without its patch", "broken"])
+def test_entry_for_a_patch_does_not_accept_that_of_another_overlay(staging):
+    patched = "resources: [../base]\npatches: [{path: web.yaml}]"
+    write_files({"base/kustomization.yaml": "resources: [web.yaml]", "base/web.yaml": RIGHT})
+    write_files({"staging/kustomization.yaml": patched, STAGING: WRONG})
+    write_baseline("staging")
+    write_files({"prod/kustomization.yaml": patched, PROD: WRONG})
+    if staging == "without its patch":
+        write_files({"staging/kustomization.yaml": "resources: [../base]"})
+        Path(STAGING).unlink()
+    elif staging == "broken":
+        write_files({"staging/kustomization.yaml": f"{patched}\npatchesJson6902: [{{}}]"})
+
+    assert reported("prod") == {PROD}
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_entry_follows_a_mistake_from_a_base_to_its_only_overlay():
+    write_files({"base/kustomization.yaml": "resources: [web.yaml]", "base/web.yaml": WRONG})
+    write_files({"prod/kustomization.yaml": "resources: [../base]"})
+    write_baseline("prod")
+    patched = "resources: [../base]\npatches: [{path: web.yaml}]"
+    write_files({"base/web.yaml": RIGHT, "prod/kustomization.yaml": patched, PROD: WRONG})
+
+    assert reported("prod") == reported(".") == set()
+
+
+def test_entry_does_not_accept_two_copies_of_its_moved_file():
+    write_files({STAGING: WRONG})
+    write_baseline(".")
+    move("staging", "test")
+    write_files({PROD: WRONG})
+
+    assert (reported("."), reported("prod")) == ({PROD, "test/web.yaml"}, {PROD})
+
+
+@pytest.mark.usefixtures("_with_and_without_git")
+@pytest.mark.parametrize("new", ["staging/app.yaml", "other/web.yaml"])
+def test_moved_file_keeps_its_entry_whoever_writes(new):
+    write_files({STAGING: WRONG, PROD: RIGHT})
+    write_baseline("staging")
+    move(STAGING, new)
+
+    assert reported(new) == reported(".") == set()
+    write_baseline("prod")
+    assert entries("file") == [new]
+
+
+def test_entry_follows_an_object_out_of_a_file_that_stays():
+    write_files({"a/all.yaml": f"{WRONG}\n---\n{deployment(name='db')}"})
+    write_baseline(".")
+    write_files({"a/all.yaml": deployment(name="db"), "b/web.yaml": WRONG})
+
+    assert reported("b") == reported(".") == set()
+
+
+@pytest.mark.parametrize("staging", [WRONG, RIGHT], ids=["still wrong", "fixed"])
+def test_entry_of_a_moved_file_does_not_accept_a_namesake(staging):
+    write_files({STAGING: WRONG})
+    write_baseline(".")
+    Path(STAGING).unlink()
+    write_files({"staging/app.yaml": staging, PROD: WRONG})
+
+    assert (reported("staging"), reported("prod")) == (set(), {PROD})
+
+
+def test_moved_entry_takes_the_lower_severity_of_its_finding():
+    write_files({STAGING: deployment("512Ki")})
+    write_baseline(".")
+    Path(STAGING).unlink()
+    write_files({PROD: deployment("8Mi")})
+    write_baseline("prod")
+
+    assert (entries("file"), entries("severity")) == ([PROD], ["warning"])
+
+
+@pytest.mark.usefixtures("_with_and_without_git")
+def test_entry_goes_with_its_renamed_folder_once_it_is_fixed():
+    write_files({STAGING: WRONG})
+    write_baseline("staging")
+    shutil.rmtree("staging")
+    write_files({PROD: RIGHT})
+
+    assert "(added 0, removed 1)" in write_baseline("prod").err
+    write_files({PROD: WRONG})
+    assert reported("prod") == {PROD}
+
+
+@pytest.mark.parametrize("rest", ["", "{apiVersion: v1, kind: Service, metadata: {name: web}}"])
+def test_entry_goes_with_the_last_workload_of_a_file_despite_an_exclusion(rest):
+    write_files({STAGING: WRONG, "db.yaml": deployment(name="db"), "old/a.yaml": RIGHT})
+    write_files({".memqos.yaml": "exclude: old"})
+    write_baseline(".")
+    write_files({STAGING: rest})
+    write_baseline(".")
+
+    assert entries("file") == []
+
+
+@pytest.mark.parametrize("part", [".", "prod"])
+@pytest.mark.parametrize("reason", ["ignored", "sparse", "submodule"])
+def test_file_that_another_checkout_has_is_not_gone(reason, part):
+    write_files({STAGING: WRONG, PROD: RIGHT})
+    write_baseline("staging")
+    if reason == "sparse":
+        git("add", ".")
+        git("commit", "-m", "Add the manifests")
+        git("sparse-checkout", "set", "prod")
+    else:
+        shutil.rmtree("staging")
+    if reason == "ignored":
+        write_files({".gitignore": "staging/"})
+    elif reason == "submodule":
+        git("update-index", "--add", "--cacheinfo", f"160000,{'1' * 40},staging")
+
+    write_baseline(part)
+    write_files({PROD: WRONG})
+
+    assert not Path(STAGING).exists()
+    assert (entries("file"), reported(part)) == ([STAGING], {PROD})
+
+
+def test_entry_outside_the_checked_paths_stays_if_git_gives_no_answer():
+    write_files({STAGING: WRONG, PROD: RIGHT})
+    write_baseline("staging")
+    shutil.rmtree("staging")
+    shutil.rmtree(".git/objects")
+    write_baseline("prod")
+
+    assert entries("file") == [STAGING]
+
+
+def test_entry_of_a_temporary_file_accepts_the_next_one_but_not_the_repository(tmp_path):
+    first, second = tmp_path / "1.yaml", tmp_path / "2.yaml"
+    write_files({str(first): WRONG, PROD: WRONG})
+    write_baseline(first)
+    first.rename(second)
+
+    assert (reported(second), reported("prod")) == (set(), {PROD})
+
+
+@pytest.mark.parametrize("file", ["a\0b", "a" * 5000, ":(glob)*", "../" * 50, ".git/a"])
+def test_any_file_name_in_an_entry_gives_an_answer(file):
+    write_files({PROD: deployment("512m", "db")})
+    store(OLD_PIPED | {"file": file})
+
+    assert reported("prod") == {PROD}
+
+
+@pytest.mark.parametrize(("writer", "other"), [("staging", "prod"), ("staging", ""), ("", "prod")])
+def test_piped_job_neither_uses_nor_drops_the_entry_of_another(writer, other):
+    write_files({STAGING: WRONG, PROD: WRONG})
+    write_baseline(*job(writer), stdin=WRONG)
+    write_baseline(*job(other), stdin=RIGHT)
+
+    assert entries("source") == [writer or "-"]
+    assert reported(*job(writer), stdin=WRONG) == set()
+    assert reported(*job(other), stdin=WRONG) == {"-"}
+    assert reported("prod") == {PROD}
+    write_baseline(*job(writer), stdin=RIGHT)
+    assert entries("source") == []
+
+
+def test_piped_job_has_one_name_from_any_folder():
+    write_files({STAGING: WRONG})
+    baseline = Path("baseline.json").absolute()
+
+    with chdir("staging"):
+        memqos("plan-cgroups", *job("."), f"--write-baseline={baseline}", stdin=WRONG.encode())
+
+    assert entries("source") == ["staging"]
+    assert reported(*job(Path("staging").absolute()), stdin=WRONG) == reported(".") == set()
+
+
+def test_entry_of_a_file_accepts_only_a_pipe_that_can_come_from_it():
+    write_files({"base/web.yaml": WRONG, PROD: RIGHT})
+    write_baseline("base")
+    write_files({"staging/kustomization.yaml": "resources: [../base/web.yaml]"})
+
+    for name in ("", "base", "staging"):
+        assert reported(*job(name), stdin=WRONG) == set()
+    assert reported(*job("prod"), stdin=WRONG) == {"-"}
+
+
+def test_entry_without_a_source_matches_anywhere_until_its_job_writes():
+    write_files({STAGING: WRONG, PROD: WRONG})
+    store(OLD_PIPED)
+
+    assert "without a source" in write_baseline(*job("prod"), stdin=RIGHT).err
+    assert reported("prod") == reported(*job("staging"), stdin=WRONG) == set()
+    assert "without a source" not in write_baseline(*job("staging"), stdin=WRONG).err
+    assert (entries("source"), reported("prod")) == (["staging"], {PROD})
+
+
+def test_pipe_without_a_name_drops_its_fixed_entry_without_a_source():
+    store(OLD_PIPED)
+    write_baseline("-", stdin=RIGHT)
+
+    assert entries("pod") == []
+
+
+@pytest.mark.usefixtures("_with_and_without_git")
+def test_jobs_in_folders_with_equal_files_keep_their_own_entries():
+    write_files({STAGING: WRONG, PROD: RIGHT})
+
+    for folder in ("staging", "prod"):
+        with chdir(folder):
+            assert memqos("plan-cgroups", ".", "--write-baseline=../baseline.json").code == 0
+    write_files({PROD: WRONG})
+
+    assert (entries("file"), reported(".")) == ([STAGING], {PROD})
+    with chdir("prod"):
+        assert memqos("plan-cgroups", ".", "--baseline=../baseline.json").code == 1
+
+
+@pytest.mark.usefixtures("_with_and_without_git")
+def test_job_that_cannot_tell_where_the_paths_start_refuses_to_remove_an_entry(tmp_path):
+    write_files({STAGING: WRONG, PROD: RIGHT})
+    baseline = tmp_path / "shared/baseline.json"
+    baseline.parent.mkdir()
+    with chdir("staging"):
+        memqos("plan-cgroups", ".", f"--write-baseline={baseline}")
+    before = baseline.read_text()
+
+    with chdir("prod"):
+        result = memqos("plan-cgroups", ".", f"--write-baseline={baseline}")
+
+    assert (result.code, baseline.read_text()) == (3, before)
+    assert "--write-baseline" in result.err
+
+
+def test_home_directory_is_not_searched_for_a_moved_file(monkeypatch):
+    shutil.rmtree(".git")
+    monkeypatch.setenv("HOME", str(Path.cwd()))
+    write_files({STAGING: WRONG, PROD: deployment(name="db")})
+    write_baseline("staging")
+    move(STAGING, "other/web.yaml")
+    write_baseline("prod")
+
+    assert (entries("file"), reported("other")) == ([STAGING], set())
