@@ -79,6 +79,18 @@ def test_entry_of_a_release_does_not_accept_a_namesake(staging):
     assert reported("prod") == reported(".") == {PROD}
 
 
+def test_entry_for_values_goes_once_they_are_fixed_although_no_pod_is_planned():
+    protection = "--memory-reservation-policy=TieredReservation"
+    values = "resources: {limits: {cpu: 1, memory: 1Gi}, requests: {cpu: 1, memory: 1Gi}}"
+    write_files({"values.yaml": values})
+    write_baseline(".", protection)
+    assert entries("code") == ["min-equals-max"]
+    write_files({"values.yaml": values.replace("1Gi", "2Gi", 1)})
+    write_baseline(".", protection)
+
+    assert entries("code") == []
+
+
 def test_entry_of_an_excluded_folder_stays_and_does_not_accept_a_namesake():
     write_files({STAGING: WRONG, PROD: RIGHT})
     write_baseline("staging")
