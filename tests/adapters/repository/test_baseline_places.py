@@ -16,6 +16,9 @@ from tests.support.repository.repositories import deployment, write_files
 
 WRONG, RIGHT = deployment("512m"), deployment()
 STAGING, PROD = "staging/web.yaml", "prod/web.yaml"
+REMOTE_CHART = {
+    "spec": {"chart": "web", "sourceRef": {"kind": "HelmRepository", "name": "charts"}}
+}
 OLD_PIPED = {
     "code": "limit-below-page",
     "pod": "Deployment/default/web",
@@ -68,9 +71,7 @@ def test_entry_does_not_accept_a_namesake(part, staging):
 @pytest.mark.parametrize("staging", ["512m", "1Gi"])
 def test_entry_of_a_release_does_not_accept_a_namesake(staging):
     def release(size):
-        source = {"kind": "HelmRepository", "name": "charts"}
-        chart = {"spec": {"chart": "web", "sourceRef": source}}
-        return to_yaml(helm_release(chart=chart, values=limit(size)))
+        return to_yaml(helm_release(chart=REMOTE_CHART, values=limit(size)))
 
     write_files({STAGING: release("512m"), PROD: release("1Gi")})
     write_baseline("staging")
@@ -80,15 +81,20 @@ def test_entry_of_a_release_does_not_accept_a_namesake(staging):
 
 
 def test_entry_for_values_goes_once_they_are_fixed_although_no_pod_is_planned():
-    protection = "--memory-reservation-policy=TieredReservation"
-    values = "resources: {limits: {cpu: 1, memory: 1Gi}, requests: {cpu: 1, memory: 1Gi}}"
-    write_files({"values.yaml": values})
-    write_baseline(".", protection)
-    assert entries("code") == ["min-equals-max"]
-    write_files({"values.yaml": values.replace("1Gi", "2Gi", 1)})
-    write_baseline(".", protection)
+    config = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
+    config["memoryReservationPolicy"] = "TieredReservation"
+    write_files({"kubelet.yaml": to_yaml(config)})
+    sizes = {"cpu": 1, "memory": "1Gi"}
 
-    assert entries("code") == []
+    def write_release(request):
+        values = {"resources": {"limits": sizes, "requests": sizes | {"memory": request}}}
+        write_files({PROD: to_yaml(helm_release(chart=REMOTE_CHART, values=values))})
+        write_baseline(".", "--kubelet-config=kubelet.yaml", "--fail-on=min-equals-max")
+
+    write_release("1Gi")
+    assert "min-equals-max" in entries("code")
+    write_release("512Mi")
+    assert "min-equals-max" not in entries("code")
 
 
 def test_entry_of_an_excluded_folder_stays_and_does_not_accept_a_namesake():
