@@ -109,9 +109,10 @@ def nearest_kind(kind: str, group: str | None) -> str | None:
     """Suggest a correction for a misspelled built-in kind or a wrong group, or return None."""
     if group is not None and group not in _BUILTIN_GROUPS:
         return None
-    if kind in _SUPPORTED_KINDS:
-        return None if group is None else f"{_SUPPORTED_KINDS[kind][0]}/v1 {kind}".lstrip("/")
-    known = {name.lower(): name for name in _SUPPORTED_KINDS}
+    groups = {**_SUPPORTED_KINDS, **dict.fromkeys(POLICY_KINDS, (_CORE,))}
+    if kind in groups:
+        return None if group is None else f"{groups[kind][0]}/v1 {kind}".lstrip("/")
+    known = {name.lower(): name for name in groups}
     similar = nearest(kind.lower(), known, 0.8)
     return known[similar] if similar else None
 
