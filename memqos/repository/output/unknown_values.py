@@ -22,6 +22,7 @@ from memqos.manifests.launches import OPTION_FIELDS
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.names import PLACEHOLDER
 from memqos.manifests.objects import iterate_containers
+from memqos.manifests.pod_counts import AUTOSCALER, UNKNOWN_COUNT
 from memqos.repository.charts.chart import Chart
 from memqos.repository.charts.contents import Contents
 from memqos.repository.charts.keys import deciding_values
@@ -33,6 +34,7 @@ from memqos.repository.problems import Identity, Problem, render_problem
 from memqos.repository.releases.model import Declaration, undefined_variable
 from memqos.repository.releases.output import as_installed
 from memqos.repository.releases.placeholders import (
+    default_numbers,
     has_placeholder,
     has_unknown_memory,
     namespace_without_variables,
@@ -53,6 +55,7 @@ from memqos.repository.targets import Target
 
 # These have the size of a heap or a volume.
 _OTHER_SIZES = (*OPTION_FIELDS, "sizeLimit")
+_COUNTS = ("replicas", "minReplicas")
 _PATCHES_FIELD = "spec.patches["
 _VALUES_FIELDS = ("spec.values", "spec.postRenderers[")
 type _Parse = Callable[[bytes], Iterator[Document]]
@@ -92,7 +95,21 @@ def deployed_objects(
         if is_switched_on or (is_open and has_unknown_memory(document.data)):
             yield DeployedObject(document, None, [_unknown_size(target)])
         else:
-            yield DeployedObject(document, document)
+            checked = _without_default_count(document, target.default_numbers)
+            yield DeployedObject(document, checked)
+
+
+def _without_default_count(document: Document, defaults: Container[str]) -> Document:
+    """Take a number of pods for unknown if it may be the default in ``${REPLICAS:=6}``.
+
+    The cluster can set another number. A chart still gets the default, because its schema or its
+    templates can reject a placeholder.
+    """
+    for key in _COUNTS:
+        count = lookup(document.data, "spec", key)
+        if type(count) is int and str(count) in defaults:
+            return evolve(document, data=with_value(document.data, ("spec", key), UNKNOWN_COUNT))
+    return document
 
 
 def _substituted_objects(
@@ -115,6 +132,8 @@ def _substituted_objects(
             namespace = namespace_without_variables(item.namespace)
             data = with_value(data, ("metadata", "namespace"), namespace)
         checked = as_installed(evolve(document, data=data), "")
+        counts = [lookup(document.data, "spec", key) for key in _COUNTS]
+        checked = _without_default_count(checked, default_numbers(counts))
         sizes = with_places(result.sizes, checked)
         subject = Identity.of_object(item)._replace(replaces=item.file)
         problems = [
@@ -130,8 +149,8 @@ def _substituted_objects(
             yield DeployedObject(document, None, problems or [_unknown_size(target)], sizes)
         else:
             # The sizes of a custom resource are checked as text, and there a variable is no error.
-            has_pod = any(iterate_containers(data))
-            yield DeployedObject(document, checked if has_pod else document, problems, sizes)
+            makes_pods = any(iterate_containers(data)) or item.qualified_kind == AUTOSCALER
+            yield DeployedObject(document, checked if makes_pods else document, problems, sizes)
 
 
 def _undefined_sizes(item: Declaration, variables: Variables, result: Substituted) -> set[str]:

@@ -74,6 +74,17 @@ def variables_in(text: str) -> list[str]:
     return [match["name"] for match in _VARIABLE.finditer(text)]
 
 
+def default_numbers(value: object) -> frozenset[str]:
+    """Return the defaults of the variables in plain data that can be a number of pods.
+
+    >>> default_numbers({"replicaCount": "${PODS:=6}", "host": "${HOST:=web}"})
+    frozenset({'6'})
+    """
+    matches = (match for text in strings_in(value) for match in _VARIABLE.finditer(text))
+    defaults = ((match["default"] or "").strip("\"'") for match in matches)
+    return frozenset(filter(str.isdecimal, defaults))
+
+
 def without_variables(
     value: Any, *, keeps_defaults: bool = False, size_fields: Container[str] = ()
 ) -> Any:

@@ -30,7 +30,11 @@ from memqos.repository.report.gaps import unapplied_release
 from memqos.repository.report.record import ScanRecord
 from memqos.repository.review.chart_conventions import as_read_by_charts
 from memqos.repository.review.clusters import distinct_problems, equal_targets
-from memqos.repository.review.destinations import Destinations, with_distant_sources
+from memqos.repository.review.destinations import (
+    Destinations,
+    undeployed_files,
+    with_distant_sources,
+)
 from memqos.repository.review.exclusions import problems_with_exclusions
 from memqos.repository.review.other_tools import find_release_files
 from memqos.repository.review.post_renderers import without_post_rendered_sizes
@@ -48,6 +52,7 @@ from memqos.repository.review.unapplied_edits import (
     unapplied_edits,
     without_policies_of_other_folders,
 )
+from memqos.repository.review.unapplied_replicas import without_replaced_counts
 from memqos.repository.review.unbuilt_folders import with_build_failures
 from memqos.repository.review.values_check import GivenValues, locate_values
 from memqos.repository.search.inventory import Inventory, Skipped, SkipReason
@@ -112,6 +117,7 @@ def review(state: Rendering, checks: Checks, facts: Facts) -> Scan:
     targets, unread_values = locate_values(checks.values, targets, plain.amounts, inventory, facts)
     targets[_PLAIN_TARGET] = without_policies_of_other_folders(targets[_PLAIN_TARGET], state)
     targets = without_post_rendered_sizes(targets, state)
+    targets = without_replaced_counts(targets, state)
     targets, distinct = _with_policies_by_cluster(targets, state)
     plain = targets[_PLAIN_TARGET]
     plain = evolve(plain, amounts=without_patched_amounts(plain.amounts, state))
@@ -225,6 +231,7 @@ def _plain_manifests(state: Rendering, sources: SourceContents) -> ManifestSet:
             *(manifests.operator_kinds for manifests in state.manifests.values())
         ),
         config_files=ignored_configs,
+        undeployed_files=undeployed_files(state),
     )
 
 

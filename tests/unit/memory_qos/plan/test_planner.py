@@ -272,6 +272,7 @@ def test_every_plan_code_has_a_test_case() -> None:
     workload_codes.add("nothing-previewed")  # See test_change.py.
     workload_codes.add("empty-shared-pool")  # See test_shared_pool.py.
     workload_codes.add("invalid-kubelet-config")  # See test_found_configs.py.
+    workload_codes |= {"quota-blocks-update", "quota-requires-size"}  # See test_quotas.py.
     # See test_mistakes.py.
     workload_codes |= {"invalid-embedded-yaml", "limit-far-above-request", "limit-too-small"}
     assert {case[0] for case in (*CASES, *CHANGES)} | refused | workload_codes | measured >= {
