@@ -271,6 +271,7 @@ def test_every_plan_code_has_a_test_case() -> None:
     workload_codes |= {"invalid-ignore", "not-checked", "not-rendered", "unread-value"}
     workload_codes.add("nothing-previewed")  # See test_change.py.
     workload_codes.add("empty-shared-pool")  # See test_shared_pool.py.
+    workload_codes.add("running-pods-do-not-fit")  # See test_room_checks.py.
     workload_codes.add("invalid-kubelet-config")  # See test_found_configs.py.
     workload_codes |= {"quota-blocks-update", "quota-requires-size"}  # See test_quotas.py.
     # See test_mistakes.py.
