@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 import click
 
+from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.reporting.findings import Note
 
 
@@ -20,12 +21,14 @@ class Source(NamedTuple):
             ``Pod/namespace/name``. None unless the pods are a selection from a cluster.
         hidden_uids: The UIDs of those pods.
         notes: What the plugin assumed about the inputs.
+        usage: What the node's containers use, if the plugin has read that for a preview.
     """
 
     has_files: bool = True
     hidden_pods: frozenset[str] | None = None
     hidden_uids: frozenset[str] = frozenset()
     notes: tuple[Note, ...] = ()
+    usage: NodeUsage | None = None
 
     @classmethod
     def from_cluster(cls, hidden: Sequence[Any] = (), notes: Sequence[Note] = ()) -> Source:

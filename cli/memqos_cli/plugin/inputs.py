@@ -22,6 +22,7 @@ from memqos.kubelet.sources.settings.configz import parse_configz
 from memqos.kubelet.sources.settings.fragment import ConfigFragment
 from memqos.manifests.events import SELECT_WARNINGS, concerns_kill
 from memqos.manifests.node import NodeFacts, parse_node
+from memqos.memory_qos.plan.usage import NodeUsage, parse_summary
 from memqos.reporting.findings import Note
 from memqos.reporting.missing_inputs import MissingInput
 from memqos_cli.options.plugin import (
@@ -36,13 +37,15 @@ from memqos_cli.output.progress import start_stage
 from memqos_cli.output.terminal import note
 
 
-_CONFIGZ_TIMEOUT_SECONDS: Final = 60
+_KUBELET_TIMEOUT_SECONDS: Final = 60
 
 
 def fetch_inputs(
-    command: str, arguments: PluginArguments, directory: Path
+    command: str, arguments: PluginArguments, directory: Path, *, is_preview: bool
 ) -> tuple[list[tuple[str, object]], Source]:
     """Fetch a command's inputs from the cluster, and save them in `directory`.
+
+    For a preview, also read the memory usage of the node's containers.
 
     Returns:
         Pairs of an option and its value, such as ``--root`` and a `Host`, and what else the
@@ -115,7 +118,8 @@ def fetch_inputs(
             # Without Events, doctor reports a skipped check that names the permission.
             message = f"cannot list events in all namespaces: {error}"
             notes.append(Note(message, MissingInput.EVENTS, is_detail="(Forbidden)" in message))
-    return values, Source.from_cluster(hidden, notes)
+    usage = _get_usage(kubectl, name) if is_preview else None
+    return values, Source.from_cluster(hidden, notes)._replace(usage=usage)
 
 
 def _image(command: str, arguments: PluginArguments) -> str | None:
@@ -166,7 +170,7 @@ def _get_configz(kubectl: Kubectl, node: NodeFacts, *, keeps_factor: bool) -> Co
         # Before kubectl 1.34, "get --raw" would drop the path of the server's URL.
         with open_proxy(kubectl) as api:
             ((_, response),) = api.fetch_configz(
-                [node.name or ""], concurrency=1, timeout=_CONFIGZ_TIMEOUT_SECONDS
+                [node.name or ""], concurrency=1, timeout=_KUBELET_TIMEOUT_SECONDS
             )
         if isinstance(response, MemqosError):
             raise response
@@ -177,6 +181,21 @@ def _get_configz(kubectl: Kubectl, node: NodeFacts, *, keeps_factor: bool) -> Co
             f"cannot read the running kubelet configuration: {error}. Check that kubelet is "
             "running, and that you have permission to get nodes/proxy",
         ) from None
+
+
+def _get_usage(kubectl: Kubectl, node: str) -> NodeUsage | None:
+    """Return the usage from kubelet's Summary API. Without it, a plan lists a skipped check."""
+    try:
+        with open_proxy(kubectl) as api:
+            ((_, response),) = api.fetch_summaries(
+                [node], concurrency=1, timeout=_KUBELET_TIMEOUT_SECONDS
+            )
+        if isinstance(response, MemqosError):
+            raise response
+        return parse_summary(response)
+    except MemqosError as error:
+        note(f"cannot read the memory usage on {node}: {error}")
+        return None
 
 
 def _pods_on_node(kubectl: Kubectl, node: str) -> list[Any]:

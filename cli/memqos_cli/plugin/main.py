@@ -39,6 +39,8 @@ from memqos_cli.run import invoke, run
 
 _NAME: Final = "kubectl memqos"
 _HELP_OPTIONS: Final = frozenset({"-h", "--help"})
+# The parameters with which plan-cgroups previews a change.
+_PREVIEW_PARAMETERS: Final = ("diff", "diff_version", "factor", "policy")
 # Through kubectl, users would expect these to act on a cluster node instead of their workstation.
 _NODE_ONLY_COMMANDS: Final = (
     "rebaseline-checkpoint",
@@ -127,10 +129,17 @@ def _run_with_inputs(name: str, arguments: PluginArguments, options: list[str]) 
         with command.reporting_errors(context):
             if COMMAND_INPUTS[name].snapshot:
                 _check_own_inputs(context)
-            values, context.obj = fetch_inputs(name, arguments, Path(directory))
+            is_preview = name == "plan-cgroups" and _is_preview(context)
+            values, context.obj = fetch_inputs(
+                name, arguments, Path(directory), is_preview=is_preview
+            )
         _add_values(context, values)
         start_stage("Working")
         command.invoke(context)
+
+
+def _is_preview(context: click.Context) -> bool:
+    return any(context.params[name] is not None for name in _PREVIEW_PARAMETERS)
 
 
 def _refuse_other_node(context: click.Context) -> None:

@@ -36,6 +36,25 @@ def test_container_that_stalled_on_the_node_is_the_only_error() -> None:
     assert result.json["usage"]["suggestedFactor"] is None  # It uses 99% of its limit.
 
 
+@pytest.mark.parametrize("root", [(), ("--root", NODE)], ids=["without usage", "with usage"])
+def test_option_and_diff_say_the_same_about_usage(
+    tmp_path: Path, root: tuple[str | Path, ...]
+) -> None:
+    config = {"featureGates": {"MemoryQoS": True}, "memoryThrottlingFactor": 0.2}
+    (tmp_path / "next.yaml").write_text(config_text(config))
+    codes = {"would-stall", "near-memory-high", "cache-above-high"}
+
+    def about_usage(*options: str | Path) -> list[object]:
+        report = memqos("plan-cgroups", PODS, *root, *options, "-o", "json").json
+        skipped = [item for item in report["skippedChecks"] if item["check"] in codes]
+        return [*skipped, *(item for item in report["findings"] if item["code"] in codes)]
+
+    tried = about_usage("--memory-throttling-factor", "0.2")
+
+    assert tried
+    assert tried == about_usage("--diff", tmp_path / "next.yaml")
+
+
 def test_page_cache_above_the_planned_high_is_harmless(tmp_path: Path) -> None:
     document = preview(tmp_path, 0.2, "-o", "json").json
 
