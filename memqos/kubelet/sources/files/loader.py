@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from itertools import chain
 from typing import Any, Final
 
@@ -23,6 +24,7 @@ from memqos.kubelet.config import FIELDS, KubeletConfig, with_source
 from memqos.kubelet.sources.files.objects import extract_settings
 from memqos.kubelet.sources.files.refusals import (
     describe_unsupported,
+    has_only_kubelet_fields,
     message_with_remedy,
     unsupported_file,
 )
@@ -187,6 +189,18 @@ def parse_fragment(
     if not config.describes_file and not explains_other_settings:
         return evolve(config, notes=(_FLAGS_ONLY_NOTE,))
     return config
+
+
+def parse_patch(data: bytes, source: str) -> ConfigFragment:
+    """Like `parse_fragment`, for a file that is merged into a node's complete configuration.
+
+    Such a file cannot pass for the whole configuration, so kubelet's fields need no ``kind``.
+    """
+    with suppress(InputError, ValueError, RecursionError):  # `parse_fragment` explains the fault.
+        (document,) = parse_documents(data, source)
+        if has_only_kubelet_fields(document.data) and "kind" not in document.data:
+            return ConfigFragment(fields=document.data, locate=document.locate)
+    return parse_fragment(data, source)
 
 
 def _parse_any_format(
