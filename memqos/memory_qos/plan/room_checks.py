@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos.base.quantity import format_bytes
+from memqos.base.quantity import format_compared
 from memqos.base.subjects import Subject
 from memqos.base.wording import format_names
 from memqos.kubelet.config import unknown_reservations
@@ -181,9 +181,7 @@ def _findings(shortages: Sequence[_Shortage]) -> Iterator[Finding]:
 
 
 def _finding(worst: _Shortage, *others: _Shortage) -> Finding:
-    requested, allocatable = format_bytes(worst.requested), format_bytes(worst.allocatable)
-    if requested == allocatable:  # Rounding must not hide the difference.
-        requested, allocatable = f"{worst.requested} bytes", f"{worst.allocatable} bytes"
+    requested, allocatable = format_compared(worst.requested, worst.allocatable)
     message = (
         f"The pods on node {worst.node} request {requested}, but this configuration leaves only "
         f"{allocatable} allocatable. kubelet admits its pods again when it starts, and fails "

@@ -22,7 +22,7 @@ from memqos.memory_qos.plan.summary import SUMMARY_ROWS, by_largest_min, by_leas
 from memqos.memory_qos.updates import When
 from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED
 from memqos_cli.output.memory_qos.labels import size_cell
-from memqos_cli.output.memory_qos.preview import threshold_texts
+from memqos_cli.output.memory_qos.preview import other_setting_texts, threshold_texts
 from memqos_cli.output.replicas import group_name
 from memqos_cli.output.screen import paragraph
 from memqos_cli.output.terminal import table
@@ -72,6 +72,7 @@ def settings_text(plan: Plan, behavior: BehaviorChange, summary: ChangeSummary) 
     if eviction := behavior.eviction_threshold:
         rows.append(("hard eviction threshold", *threshold_texts(eviction), "the node"))
         timing += "The change to the eviction threshold takes effect when kubelet starts.\n"
+    rows += [(*texts, "the node") for texts in other_setting_texts(behavior)]
     text = table(("EFFECTIVE SETTING", "CURRENT", "PROPOSED", "AFFECTS"), rows) + timing
     if behavior.throttling.when and behavior.throttling.before == behavior.throttling.after:
         text += f"Only kubelet 1.{max(old, new)} also throttles BestEffort pods.\n"
