@@ -26,6 +26,7 @@ from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.advice import while_drained
 from memqos.memory_qos.model import Plan
+from memqos.memory_qos.plan.pod_checks import fits_node
 from memqos.memory_qos.plan.values import node_after_change, plan_files
 from memqos.reporting.advice import Advice, Step, fix
 from memqos.reporting.findings import Finding
@@ -148,6 +149,11 @@ def _find_shortage(
     # If a change gives Talos' pods a limit, the room can be known only afterward. The pods run
     # now, so they are assumed to fit.
     fits_now = is_change if room.before is None else requested <= room.before
+    if not fits_now:
+        # A pod that is too large by itself has its own warning, which may explain the shortage.
+        other_pods = (pod for pod in pods if fits_node(plan, pod))
+        if _total_request(other_pods, plan) <= room.after:
+            return None
     return _Shortage(
         node,
         requested,

@@ -78,6 +78,14 @@ def test_change_fails_only_if_it_takes_the_room_of_the_pods(
     assert verdicts(preview(old, new, node(), *PODS)) == expected
 
 
+@pytest.mark.parametrize(("old", "expected"), [("1Gi", ["error"]), ("3Gi", [])])
+def test_pod_that_is_too_large_by_itself_adds_only_an_error(old: str, expected: object) -> None:
+    plan = preview(reserving(old), reserving("4Gi"), node(), running("db", "14Gi"))
+
+    assert [item.severity for item in shortages(plan)] == expected
+    assert "request-above-allocatable" in [item.code for item in plan.report.findings]
+
+
 def test_talos_limit_fails_without_the_nodes_capacity() -> None:
     plan = preview(TALOS, TALOS_LIMIT % "12GiB", *PODS)
 

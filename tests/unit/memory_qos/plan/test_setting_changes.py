@@ -17,6 +17,7 @@ SOFT = {
 }
 PINNED = STATIC | {"reservedMemory": [{"numaNode": 1, "limits": {"memory": "100Mi"}}]}
 TALOS = "version: v1alpha1\nmachine: {type: worker}\n"
+WORKLOAD = "apiVersion: v1alpha1\nkind: WorkloadResourceConfig\n"
 
 
 def changes(old: Any, new: Any, node: NodeFacts = NODE) -> list[tuple[Any, ...]]:
@@ -70,7 +71,7 @@ def kube(**amounts: str) -> dict[str, Any]:
         ({}, {"singleProcessOOMKill": True}, [("singleProcessOOMKill", "false", "true")]),
         (
             TALOS,
-            "apiVersion: v1alpha1\nkind: WorkloadResourceConfig\nkubepods: {memory: {limit: 9GiB}}",
+            WORKLOAD + "kubepods: {memory: {limit: 9GiB}}",
             [("systemReserved.memory", "384Mi", "7Gi"), ("kubepods.memory.limit", None, "9Gi")],
         ),
         (
