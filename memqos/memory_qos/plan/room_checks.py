@@ -2,8 +2,11 @@
 
 kubelet admits its pods again whenever it starts, and fails those whose requests no longer fit
 into the node's allocatable memory, even if they are running. A higher reservation is enough to
-cause that. A pod is *bound* if it has a node and has not finished. Other pods add to no total,
-because the scheduler puts them wherever they fit.
+cause that. It may take a second restart, because kubelet can admit the pods before its Node has
+the new size.
+
+A pod is *bound* if it has a node and has not finished. Other pods add to no total, because the
+scheduler puts them wherever they fit.
 
 Source: ``HandlePodAdditions`` and ``predicateAdmitHandler`` in kubelet.
 """
@@ -191,7 +194,7 @@ def _finding(worst: _Shortage, *others: _Shortage) -> Finding:
     message = (
         f"The pods on node {worst.node} request {requested}, but this configuration leaves only "
         f"{allocatable} allocatable. kubelet admits its pods again when it starts, and fails "
-        "those that do not fit (OutOfmemory)."
+        "those that do not fit (OutOfmemory). That may happen only at a later restart."
     )
     if others:
         message += f" This also occurs on {format_names([item.node for item in others])}."
