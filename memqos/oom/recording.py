@@ -18,6 +18,7 @@ from memqos.core.trigger import ClauseValue, clause_values
 from memqos.core.victim import Candidate, ScoredCandidate, Selection, select_victim
 from memqos.errors import InputError
 from memqos.formats.meminfo import meminfo_bytes
+from memqos.formats.timestamps import format_utc
 from memqos.oom.candidates import NO_GUARDS, Guards, guarded_candidates, peak_warnings
 from memqos.oom.config import OOMConfig
 from memqos.oom.handler import Cycle, CycleOutcome, initial_cycle, run_cycle
@@ -77,6 +78,11 @@ class ReplayedSample:
     def fired(self) -> bool:
         """Whether the trigger fired."""
         return self.outcome is CycleOutcome.FIRE
+
+    @property
+    def when(self) -> str:
+        """The time for display: in UTC if that was recorded, or else the monotonic seconds."""
+        return f"{self.seconds:.2f}s" if self.time is None else format_utc(self.time)
 
     @property
     def victim(self) -> ScoredCandidate | None:

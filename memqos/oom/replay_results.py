@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from attrs import evolve, frozen
@@ -43,13 +43,20 @@ class Replay(NamedTuple):
     summary: ReplaySummary
 
 
-def collect_replay(steps: Iterable[ReplayedSample], *, keep_all: bool, metrics: bool) -> Replay:
+def collect_replay(
+    steps: Iterable[ReplayedSample],
+    name_victim: Callable[[str], str],
+    *,
+    keep_all: bool,
+    metrics: bool,
+) -> Replay:
     """Run a replay and keep only the data to display.
 
     The rest is discarded to save memory, because a one-day recording has about 170,000 steps.
 
     Args:
         steps: The steps of the replay.
+        name_victim: See `summarize`.
         keep_all: Whether to keep the steps in which the trigger did not fire.
         metrics: Whether to keep the variables that the trigger does not read.
     """
@@ -62,7 +69,7 @@ def collect_replay(steps: Iterable[ReplayedSample], *, keep_all: bool, metrics: 
                 kept.append(evolve(step, values={name: step.values[name] for name in names}))
             yield step
 
-    return Replay(summary=summarize(keep()), steps=kept)
+    return Replay(summary=summarize(keep(), name_victim), steps=kept)
 
 
 @frozen(kw_only=True)

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import posixpath
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 
 from attrs import frozen
@@ -66,11 +65,14 @@ class ReplaySummary:
     sources: Mapping[OOMClass, tuple[str, ...]]
 
 
-def summarize(steps: Iterable[ReplayedSample]) -> ReplaySummary:
+def summarize(
+    steps: Iterable[ReplayedSample], name_victim: Callable[[str], str] = str
+) -> ReplaySummary:
     """Count the outcomes of a replay in one pass, and warn about suspicious results.
 
     Args:
         steps: The result of `replay`.
+        name_victim: Returns what the notes call a cgroup, given its path.
 
     Returns:
         The outcome counts, trigger times, victims and warnings.
@@ -97,7 +99,7 @@ def summarize(steps: Iterable[ReplayedSample]) -> ReplaySummary:
             starved += share < _STARVED_SHARE
     if step is None:
         raise InputError("the recording has no samples")
-    notes = [*_repeated_fires(fires), *step.warnings, *_interval_warnings(step)]
+    notes = [*_repeated_fires(fires, name_victim), *step.warnings, *_interval_warnings(step)]
     failures = [
         Note(f"skipped {counted(count, 'sample')}: {text}") for text, count in errors.items()
     ]
@@ -150,9 +152,11 @@ def _share_available(step: ReplayedSample) -> float | None:
     return step.available_bytes / step.total_bytes
 
 
-def _repeated_fires(fires: Sequence[ReplayedSample]) -> Iterator[Note]:
+def _repeated_fires(
+    fires: Sequence[ReplayedSample], name_victim: Callable[[str], str]
+) -> Iterator[Note]:
     """Note the fires that select a victim soon after an earlier kill, and so may be needless."""
-    repeats: list[float] = []
+    repeats: list[str] = []
     for previous, step in pairwise(fires):
         if not 0 <= (step.seconds - previous.seconds) * 1e9 < _CACHE_REFILL_NS:
             continue
@@ -160,21 +164,20 @@ def _repeated_fires(fires: Sequence[ReplayedSample]) -> Iterator[Note]:
             continue  # nothing was killed
         path = step.victim.candidate.path
         if path == previous.victim.candidate.path:
-            repeats.append(step.seconds)
+            repeats.append(step.when)
             continue
         share = _share_available(step)
         free = (
             "" if share is None or share < _RECOVERED_SHARE else " although memory is free again"
         )
         yield Note(
-            f"the trigger fired at {previous.seconds:.1f}s "
-            f"and again at {step.seconds:.1f}s{free}; "
-            "the pressure may come from caches that refill after the earlier kill, so killing "
-            f"{posixpath.basename(path)} may be unnecessary"
+            f"the trigger fired at {previous.when} and again at {step.when}{free}. The pressure "
+            "may come from caches that refill after the earlier kill, so killing "
+            f"{name_victim(path)} may be unnecessary"
         )
     if repeats:
         yield Note(
-            f"starting at {repeats[0]:.1f}s, the trigger fired {counted(len(repeats), 'time')} "
+            f"starting at {repeats[0]}, the trigger fired {counted(len(repeats), 'time')} "
             "and selected a pod that would already have been killed",
             MissingInput.SIMULATED_KILLS,
         )

@@ -28,6 +28,7 @@ def replay_file(
     run: Callable[[OOMConfig, Iterator[Sample]], Iterable[ReplayedSample]],
     *,
     limits: RecordingLimits,
+    name_victim: Callable[[str], str] = str,
     keep_all: bool = False,
     metrics: bool = False,
     is_assumed: bool = False,
@@ -41,6 +42,7 @@ def replay_file(
         configs: The current configuration, and optionally a proposed one.
         run: `memqos.oom.recording.replay`, with its options.
         limits: The size limits for a recording.
+        name_victim: See `collect_replay`.
         keep_all: See `collect_replay`.
         metrics: See `collect_replay`.
         is_assumed: See `replay_actions`.
@@ -57,7 +59,7 @@ def replay_file(
             return replay_actions(configs, history, is_assumed=is_assumed)
         try:
             steps = run(config, history)
-            replays.append(collect_replay(steps, keep_all=keep_all, metrics=metrics))
+            replays.append(collect_replay(steps, name_victim, keep_all=keep_all, metrics=metrics))
         except InputError as error:
             raise error.locate(source=name) from None
     truncation = Note(warnings[0], is_essential=True) if warnings else None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from memqos.base.quantity import format_bytes
 from memqos.base.versions import assumed_talos_version
@@ -17,6 +17,9 @@ from memqos_cli.output.screen import paragraph
 
 
 _SHORT_UID_LENGTH = 13
+_SMALLEST_UNIT = 1 << 10
+_LARGE_SCORE = 1 << 19
+_MAX_SIZE = 1 << 60
 #: Explains the SCORE column of a table.
 SCORE_LEGEND = "SCORE is the result of cgroupRankingExpression."
 
@@ -58,17 +61,28 @@ def workload_label(path: str, pod_names: Mapping[str, str]) -> str:
     return f"a pod of {workload_name(name)}" if name else cgroup_label(path, pod_names)
 
 
-def score_label(score: float | None, *, exact: bool = False) -> str:
-    """Format an OOM ranking score.
+def score_label(score: float | None) -> str:
+    """Format one OOM ranking score; see `score_labels`."""
+    return score_labels([score])[0]
 
-    A large score is usually a memory size multiplied by a weight. Unless `exact` is set, such a
-    score is shown as a Kubernetes quantity, such as ``512Mi``.
+
+def score_labels(scores: Sequence[float | None], *, exact: bool = False) -> list[str]:
+    """Format a column of OOM ranking scores.
+
+    A large score is usually a memory size multiplied by a weight. Unless `exact` is set, a column
+    with such a score shows Kubernetes quantities, such as ``512Mi`` and ``108Ki``.
     """
-    if score is None:
-        return "-"
-    if exact:
-        return f"{score:.16g}"
-    return format_bytes(round(score)) if 1 << 19 <= abs(score) < 1 << 60 else f"{score:g}"
+    has_sizes = any(score and _LARGE_SCORE <= abs(score) < _MAX_SIZE for score in scores)
+
+    def label(score: float | None) -> str:
+        if score is None:
+            return "-"
+        if exact:
+            return f"{score:.16g}"
+        is_size = has_sizes and _SMALLEST_UNIT <= abs(score) < _MAX_SIZE
+        return format_bytes(round(score)) if is_size else f"{score:g}"
+
+    return list(map(label, scores))
 
 
 def assumed_talos(version: str | None) -> str:

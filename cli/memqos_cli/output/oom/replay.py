@@ -25,10 +25,11 @@ from memqos_cli.output.oom.labels import (
     class_label,
     notes_text,
     score_label,
+    score_labels,
     workload_label,
 )
 from memqos_cli.output.screen import paragraph, sections
-from memqos_cli.output.terminal import table, utc
+from memqos_cli.output.terminal import table
 
 
 _WITH_VICTIM = (ActionOutcome.KILLED, ActionOutcome.PARTLY_KILLED, ActionOutcome.DRY_RUN)
@@ -128,19 +129,37 @@ def _replay_headlines(result: RecordingResult, pod_names: Mapping[str, str]) -> 
         return [f"memqos cannot tell whether {subject} OOM trigger would fire."]
     times = [counted(len(replay.summary.fires), "time") for replay in result.replays]
     if is_comparison:
-        current, proposed = times
-        return [
-            f"The current OOM trigger would fire {current}, and the proposed one {proposed}.",
-            f"The proposed trigger would fire {proposed} instead of {current}.",
-        ]
+        return _comparison_headlines(result.replays, times)
+    (replay,) = result.replays
     start = f"The OOM trigger would fire {times[0]}"
-    kills = (step for step in result.replays[0].steps if step.fired and not step.is_inhibited)
-    paths = dict.fromkeys(step.victim.path for step in kills if step.victim)
+    if _fires_in_vain(replay):
+        return [f"{start}, but no pod can be killed."]
+    paths = dict.fromkeys(replay.summary.victims)
     if not paths:
         return [f"{start} during this recording."]
     pods = join_words([cgroup_label(path, pod_names) for path in paths])
     workloads = join_words([workload_label(path, pod_names) for path in paths])
     return [f"{start} and kill {pods}.", f"{start} and kill {workloads}.", f"{start}."]
+
+
+def _comparison_headlines(replays: Sequence[Replay], times: Sequence[str]) -> list[str]:
+    current, proposed = times
+    current_in_vain, proposed_in_vain = map(_fires_in_vain, replays)
+    if current_in_vain and proposed_in_vain:
+        return ["Both OOM triggers would fire, but no pod can be killed."]
+    if proposed_in_vain:
+        return [f"The proposed trigger would fire {proposed}, but no pod can be killed."]
+    if current_in_vain:
+        return [f"No pod can be killed now, and the proposed trigger would fire {proposed}."]
+    return [
+        f"The current OOM trigger would fire {current}, and the proposed one {proposed}.",
+        f"The proposed trigger would fire {proposed} instead of {current}.",
+    ]
+
+
+def _fires_in_vain(replay: Replay) -> bool:
+    """Return whether the trigger fires, but the ranking or a guard prevents every kill."""
+    return bool(replay.summary.fires) and not replay.summary.victims
 
 
 def _replay_section(replay: Replay, pod_names: Mapping[str, str], *, is_wide: bool) -> str:
@@ -175,27 +194,26 @@ def _replay_section(replay: Replay, pod_names: Mapping[str, str], *, is_wide: bo
 def _trigger_table(
     steps: Sequence[ReplayedSample], pod_names: Mapping[str, str], *, is_wide: bool
 ) -> str:
+    victims = [step.selection.victim if step.selection is not None else None for step in steps]
+    scores = score_labels([victim.score if victim else None for victim in victims], exact=is_wide)
     rows = []
-    for step in steps:
-        victim = None if step.selection is None else step.selection.victim
+    for step, victim, score in zip(steps, victims, scores, strict=True):
         name = "no eligible pod"
         if victim is not None:
-            name = victim.path if is_wide else cgroup_label(victim.path, pod_names)
+            name = victim_label(victim.path, pod_names, is_wide=is_wide)
             if step.is_inhibited:
                 name += " (not killed)"
-        score = score_label(victim.score if victim else None, exact=is_wide)
-        rows.append((_time(step), name, score, format_size(step.available_bytes, exact=is_wide)))
+        rows.append((step.when, name, score, format_size(step.available_bytes, exact=is_wide)))
     return table(("TIME", "VICTIM", "SCORE", "AVAILABLE MEMORY"), rows, align_right=(2, 3))
 
 
-def _time(step: ReplayedSample) -> str:
-    if step.time is None:
-        return f"{step.seconds:.2f}s"
-    return utc(step.time, "%Y-%m-%d %H:%M:%S UTC")
+def victim_label(path: str, pod_names: Mapping[str, str], *, is_wide: bool) -> str:
+    """Return what the table of a replay, and so also its notes, call a cgroup."""
+    return path if is_wide else cgroup_label(path, pod_names)
 
 
 def _step_text(step: ReplayedSample, pod_names: Mapping[str, str]) -> str:
-    text = f"Conditions of the trigger at {_time(step)}:\n{_clause_lines(step)}"
+    text = f"Conditions of the trigger at {step.when}:\n{_clause_lines(step)}"
     exempt = step.spared
     if exempt is not None and exempt.memory_current:
         usage = format_size(exempt.memory_current)

@@ -15,7 +15,7 @@ from memqos_cli.output.oom.labels import (
     cgroup_label,
     class_label,
     notes_text,
-    score_label,
+    score_labels,
     workload_label,
 )
 from memqos_cli.output.screen import paragraph, sections
@@ -101,13 +101,15 @@ def _table(selection: VictimSelection, pod_names: Mapping[str, str], *, is_wide:
     if is_wide:
         header += ["LIMIT", "CGROUP"]
     victim = selection.victim if selection.report.is_conclusive else None
+    items = list(in_kill_order(selection))
+    scores = score_labels([item.score for item in items], exact=is_wide)
     rows = []
-    for item in in_kill_order(selection):
+    for item, score in zip(items, scores, strict=True):
         row = [
             cgroup_label(item.path, pod_names),
             class_label(item.candidate.oom_class),
             format_size(item.candidate.memory_current, exact=is_wide),
-            score_label(item.score, exact=is_wide),
+            score,
             "victim" if item is victim else _STATUS[item.eligibility],
         ]
         if is_wide:
