@@ -16,6 +16,12 @@ from memqos.manifests.runtimes import HEAP, Runtime
 # -XX:MaxRAMPercentage=89.9, but not -XX:MaxRAMPercentage=999999
 _PERCENTAGE = re.compile(r"-XX:MaxRAMPercentage=([0-9]{1,3}(?:\.[0-9]*)?)(?![0-9])")
 _FIXED_HEAP = ("-Xmx", "-XX:MaxHeapSize=")
+_FIXED_MEMORY = "-XX:MaxRAM="  # A percentage is then a share of this size, and not of the limit.
+_DEFAULT_PERCENTAGE = 25.0
+# Matches "JAVA_OPTS", "ES_JAVA_OPTS", "JAVA_TOOL_OPTIONS" and "JVM_ARGS", but not "JAVA_HOME".
+_OPTIONS_VARIABLE = re.compile(r"(?:JAVA|JVM)_(?:TOOL_)?(?:OPT|ARGS)")
+# Matches "/usr/bin/java" and "exec java -jar app.jar", but not "--language=java".
+_LAUNCHER = re.compile(r"(?:^|/|(?:exec|&&|;) )java(?:$|\s)", re.MULTILINE)
 #: The option for the size with which the heap starts.
 INITIAL_HEAP = "-Xms"
 # Matches "512m" and "2G".
@@ -56,15 +62,19 @@ JVM = Runtime(
 
 
 def max_ram_percentage(invocation: Invocation) -> float | None:
-    """Return the last ``-XX:MaxRAMPercentage``, or None without one or with a fixed heap size.
+    """Return the last ``-XX:MaxRAMPercentage``, or else its default if there are signs of a JVM.
 
-    This only adds a caution to a fix, so an option counts wherever the container has it.
+    Return None without a JVM, or with a fixed heap size. This only chooses the advice for a kill,
+    so an option counts wherever the container has it.
     """
     variables = dict(invocation.variables)
     early = [variables.pop(name, "") for name in JVM.early_variables]
     late = [variables.pop(name, "") for name in JVM.late_variables]
     text = " ".join((*early, *variables.values(), *invocation.words, *late))
-    percentages = _PERCENTAGE.findall(text)
-    if not percentages or any(option in text for option in _FIXED_HEAP):
+    if any(option in text for option in (*_FIXED_HEAP, _FIXED_MEMORY)):
         return None
-    return float(percentages[-1])
+    if percentages := _PERCENTAGE.findall(text):
+        return float(percentages[-1])
+    has_variable = any(_OPTIONS_VARIABLE.search(name) for name, _ in invocation.variables)
+    is_jvm = has_variable or "-XX:" in text or any(map(_LAUNCHER.search, invocation.words))
+    return _DEFAULT_PERCENTAGE if is_jvm else None

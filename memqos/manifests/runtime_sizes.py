@@ -38,8 +38,8 @@ _JOINED_OPTIONS = re.compile(r"=?[0-9]{1,19}[kmgKMG]?(?:[ ,]+-(?:X|-max)[\w:+=.-
 _SIZE_BEFORE_OPTION = re.compile(r"=?[0-9]{1,19}[kmgKMG]?(?= +-)")
 # Each size is stored and looked up in its file, and a hostile pod can have any number.
 _MAX_SIZES = 20
-# A container that has none of these in its texts states no size.
-_MARK = re.compile(rf"-X|space.size|{GO_VARIABLE}")
+# A container that has none of these in its texts states no size, and shows no JVM.
+_MARK = re.compile(rf"-X|java|JAVA_|JVM_|space.size|{GO_VARIABLE}")
 # Matches "900Mi", "1.5 GB", "1e+09" and "80%", and a unit that lacks its number, such as "MiB".
 # The JVM can read a hexadecimal number, which is left alone.
 _LIKE_SIZE = re.compile(
