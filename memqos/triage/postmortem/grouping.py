@@ -28,6 +28,7 @@ from memqos.triage.postmortem.causes.talos_memory import (
     suggests_unprotected_runtime,
     unrecorded_suspects,
 )
+from memqos.triage.postmortem.descriptions import describe_other_programs
 from memqos.triage.postmortem.events import KillCause, Killer, KillOutcome
 from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
 from memqos.triage.postmortem.summaries import summarize
@@ -207,7 +208,7 @@ def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
     for finding in example.diagnoses:
         yield evolve(
             finding,
-            message=_message(finding, example),
+            message=_message(finding, group),
             summary=summary.text,
             named_in_summary=summary.workload,
             predicate=summary.predicate,
@@ -219,11 +220,12 @@ def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
         )
 
 
-def _message(finding: Finding, kill: KillExplanation) -> str:
+def _message(finding: Finding, group: KillGroup) -> str:
     """Introduce a cause. Only the main cause starts with a description of the event."""
+    kill = group.example
     label = uncertainty_label(finding, kill.event)
     if finding is not kill.diagnoses[0]:
         return f"{label or 'Another finding'} for the same OOM event: {finding.message}"
-    if label:
-        return f"{kill.message} {label}: {finding.message}"
-    return f"{kill.message} {finding.message}"
+    others = describe_other_programs(kill.event, (item.event for item in group.events))
+    cause = f"{label}: {finding.message}" if label else finding.message
+    return " ".join(filter(None, (kill.message, others, cause)))
