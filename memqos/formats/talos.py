@@ -11,9 +11,12 @@ from collections.abc import Sequence
 from memqos.formats.fields import lookup
 
 
+OOM_KIND = "OOMConfig"
 DIRECTIVE = "$patch"
 #: The value with which a patch removes a field.
 DELETE = {DIRECTIVE: "delete"}
+#: Prints a node's whole machine configuration.
+GET_MACHINE_CONFIG = "talosctl -n NODE get machineconfig -o yaml"
 # `factory.talos.dev/installer/0a:v1.12.3`, with or without a digest.
 _INSTALLER_TAG = re.compile(r".*(?:installer|talos)[^:]*:(v1\.[0-9]+\.[0-9]+[\w.-]*)(?:@.*)?")
 # A host name or an address, such as `10.0.0.1`.

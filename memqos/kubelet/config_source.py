@@ -46,6 +46,7 @@ class SourceFacts:
         talos_version: The release in the installer image of such a source, if it has one. After
             parsing, it is at least the first release that has all of the source's documents.
         talos_pools: The settings of hugepages in such a source.
+        has_oom_config: Whether such a source also has an OOMConfig, which kubelet does not read.
         found_at: The unusual location in which the file was found, relative to the node's root.
         faults: The reasons why kubelet cannot decode the files.
         flag_faults: The reasons why kubelet rejects its flags.
@@ -76,6 +77,7 @@ class SourceFacts:
     talos_flags: frozenset[str] = frozenset()
     talos_version: TalosVersion | None = None
     talos_pools: tuple[PoolSetting, ...] = ()
+    has_oom_config: bool = False
     faults: tuple[DecodeFault, ...] = ()
     flag_faults: tuple[FlagFault, ...] = ()
     flag_locations: Mapping[str, Location] = field(factory=dict, eq=False)
@@ -177,10 +179,17 @@ class ConfigSource(SourceFacts):
         return self.is_partial and not self.is_pool
 
     @property
+    def is_talos_patch(self) -> bool:
+        """Whether the input has only patches, without the machine configuration they are for."""
+        return self.talos_settings is not None and self.is_overlay
+
+    @property
     def completing_input(self) -> MissingInput:
         """What to ask for if a check depends on settings that this input does not show."""
         if self.appends_kubelet_arg:  # The file with the rest of the list cannot be passed too.
             return MissingInput.JOINED_KUBELET_ARG
+        if self.is_talos_patch:
+            return MissingInput.TALOS_MACHINE_CONFIG
         return MissingInput.COMPLETE_KUBELET_CONFIG
 
     def is_unset(self, path: str) -> bool:

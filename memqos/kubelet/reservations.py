@@ -99,8 +99,10 @@ def unknown_total(config: KubeletConfig) -> MissingInputError | None:
     """Return why the memory in `allocatable_reservation` is unknown, or None if it is known."""
     if not unknown_reservations(config):
         return None
+    # A patch that sets reservedMemory cannot be merged into configz.
+    is_talos_patch = config.source.is_talos_patch
     return MissingInputError(
-        MissingInput.RESERVATIONS,
+        MissingInput.TALOS_MACHINE_CONFIG if is_talos_patch else MissingInput.RESERVATIONS,
         "the required total of reservedMemory is unknown, because the node gets its "
         f"{' and '.join(unknown_reservations(config))} from outside this configuration",
     )

@@ -26,6 +26,7 @@ from memqos.kubelet.sources.files.refusals import (
     describe_unsupported,
     has_only_kubelet_fields,
     message_with_remedy,
+    refuse_eks_user_data,
     unsupported_file,
 )
 from memqos.kubelet.sources.files.repeated_keys import merge_members, repeated_key_notes
@@ -167,6 +168,7 @@ def parse_fragment(
         InputError: The format is not supported, or the settings are ambiguous. For example, the
             file has node pools with different settings.
     """
+    refuse_eks_user_data(data, source)
     try:
         config = _parse_any_format(
             data, source, is_drop_in=is_drop_in, follows_talos=follows_talos

@@ -568,7 +568,7 @@ UNSUPPORTED = {
     "template field": TEXT.replace("1Gi", "'{{ size }}'"),
     "template flags": f"[Service]\nExecStart={KUBELET} {{{{ more }}}}",
     "template line": f"[Service]\n{{% if big %}}\nExecStart={KUBELET}\n{{% endif %}}",
-    "MIME": MIME,
+    "MIME": MIME.replace("application/node.eks.aws", "text/plain"),
     "cloud-init": f"#cloud-config\nwrite_files: {json.dumps(FILES)}\n",
     "Ignition": json.dumps(IGNITION),
     "MachineConfig": f"{MACHINE_CONFIG}---\n{TEXT}",
@@ -597,6 +597,12 @@ def test_unsupported_text_raises_and_names_configz(name: str) -> None:
     """Ambiguous input is rejected instead of producing a guessed configuration."""
     with pytest.raises(InputError, match="proxy/configz"):
         parse_kubelet(UNSUPPORTED[name])
+
+
+@pytest.mark.parametrize("newline", ["\n", "\r\n"], ids=["LF", "CRLF"])
+def test_eks_user_data_raises_and_names_its_node_config(newline: str) -> None:
+    with pytest.raises(InputError, match="Copy its NodeConfig"):
+        parse_kubelet(MIME.replace("\n", newline))
 
 
 def test_parse_kubelet_accepts_mappings() -> None:
