@@ -27,8 +27,8 @@ from memqos.reporting.serialize import document
 
 
 @frozen(kw_only=True)
-class ConfigCheck:
-    """The result of `check_config`.
+class OOMConfigCheck:
+    """The result of `check_oom_config`.
 
     Attributes:
         report: The errors and warnings.
@@ -55,6 +55,16 @@ class ConfigCheck:
         location = self.locations.get(finding.setting, self.locations.get(None))
         return evolve(finding, location=location)
 
+    def with_locations(self, files: Sequence[tuple[str, str | bytes]]) -> OOMConfigCheck:
+        """Point the findings to the source and its patches, given as names and contents."""
+        locations = _field_locations(files)
+        if self.config:
+            for name in set(self.config.default_fields) - {self.config.ignored_field}:
+                locations.pop(name, None)
+        check = evolve(self, locations=locations)
+        findings = map(check.locate, self.report.findings)
+        return evolve(check, report=evolve(self.report, findings=findings))
+
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the OOMConfigCheck document. See `Report.failures` for `fail_on`."""
         effective = self.config and {
@@ -67,58 +77,51 @@ class ConfigCheck:
         return document("OOMConfigCheck", self.report.to_dict(fail_on), fields)
 
 
-def check_config(
+def check_oom_config(
     source: str | bytes | Iterable[object] | None = None,
     *,
-    patches: Sequence[str | bytes | Iterable[object]] = (),
-    names: Sequence[str] = (),
-    **options: Any,
-) -> ConfigCheck:
-    """Validate an OOMConfig as Talos does, and warn about risky expressions.
+    patches: Iterable[str | bytes | Iterable[object] | None] = (),
+    talos: str | None = None,
+) -> OOMConfigCheck:
+    """Validate an OOMConfig and warn about risky expressions, as ``check-oom-config`` does.
 
     Source: the ``OOMConfig`` document of Talos; each rule names its own.
 
-    >>> [finding.code for finding in check_config({"sampleInterval": "5m"}).report.findings]
+    >>> [finding.code for finding in check_oom_config({"sampleInterval": "5m"}).report.findings]
     ['interval-extreme']
 
     Args:
-        source: The configuration; see `parse_oom_config`.
+        source: An OOMConfig, a machine configuration or talosctl output; see `parse_oom_config`.
         patches: OOMConfig patches, applied in order.
-        names: The file names of `source` and of each patch, for the locations of findings.
-        **options: The other arguments of `parse_oom_config`, such as ``talos``.
+        talos: The Talos version, such as ``1.12.3``. By default, the version that `source` states,
+            or else the newest.
 
     Returns:
         The report, and the effective configuration. The report is FAIL if Talos rejects the
-        configuration or ignores an expression, or if the trigger fires on a healthy node, can
-        never fire, or fails. It is UNKNOWN if memqos cannot evaluate an expression.
+        OOMConfig or ignores an expression, or if the trigger fires on a healthy node, can never
+        fire, or fails. It is UNKNOWN if memqos cannot evaluate an expression. `Report.skipped`
+        names the input's settings for kubelet, which `validate_checkpoint` checks.
 
     Raises:
-        InputError: The input holds no OOMConfig, or the Talos version is unusable.
+        InputError: The input holds no OOMConfig, is a template or is encrypted, or the Talos
+            version is unusable.
+        TypeError: An argument has the wrong type.
     """
-    locations = _field_locations(names, (source, *patches))
-    config, depends_on_version = None, False
     try:
-        config = parse_oom_config(source, patches=patches, **options)
+        config = parse_oom_config(source, patches=patches, talos=talos)
     except (ConfigError, UnsupportedExpressionError) as error:
-        report, talos = error.report, error.talos
-    else:
-        report = Report(findings=lint_config(config), notes=config.notes)
-        talos = config.talos.version
-        for name in set(config.default_fields) - {config.ignored_field}:
-            locations.pop(name, None)
-        # Other input is read only once.
-        if assumed_talos_version(talos) and isinstance(source, (str, bytes)):
-            minor = OLDEST_TALOS if talos is None else parse_talos_version(talos)[1]
-            first_release = {**options, "talos": f"1.{minor}.0"}
-            depends_on_version = _is_too_new(source, patches=patches, **first_release)
-    check = ConfigCheck(
-        report=report,
+        return OOMConfigCheck(report=error.report, talos=error.talos)
+    version, depends_on_version = config.talos.version, False
+    # Other input is read only once.
+    if assumed_talos_version(version) and isinstance(source, (str, bytes)):
+        minor = OLDEST_TALOS if version is None else parse_talos_version(version)[1]
+        depends_on_version = _is_too_new(source, patches=patches, talos=f"1.{minor}.0")
+    return OOMConfigCheck(
+        report=Report(findings=lint_config(config), skipped=config.skipped, notes=config.notes),
         config=config,
-        talos=talos,
+        talos=version,
         depends_on_version=depends_on_version,
-        locations=locations,
     )
-    return evolve(check, report=evolve(report, findings=map(check.locate, report.findings)))
 
 
 def _is_too_new(source: str | bytes, **options: Any) -> bool:
@@ -129,14 +132,14 @@ def _is_too_new(source: str | bytes, **options: Any) -> bool:
         return True
 
 
-def _field_locations(names: Sequence[str], texts: Iterable[object]) -> dict[str | None, Location]:
+def _field_locations(files: Sequence[tuple[str, str | bytes]]) -> dict[str | None, Location]:
     """Locate each field in the last input that sets it."""
-    locations: dict[str | None, Location] = {None: Location(names[0])} if names else {}
-    for name, text in zip(names, texts, strict=False):
+    source_name, _ = files[0]
+    locations: dict[str | None, Location] = {None: Location(source_name)}
+    for name, text in files:
         data = text.encode("utf-8", "surrogatepass") if isinstance(text, str) else text
-        if isinstance(data, bytes):
-            for key, line in _field_lines(data).items():
-                locations[key] = Location(name, line)
+        for key, line in _field_lines(data).items():
+            locations[key] = Location(name, line)
     return locations
 
 

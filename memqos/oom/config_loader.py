@@ -10,15 +10,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any
+from itertools import chain
+from typing import Any, TypeIs
 
 from attrs import frozen
 
 from memqos.base.wording import nearest
 from memqos.errors import EncryptedError, InputError
 from memqos.formats.fields import is_ciphertext, is_field_name, lookup, without_sops_metadata
-from memqos.formats.talos import active_resources, installer_tag, is_machine_resource
-from memqos.oom.config_fields import KIND, POLICY_FIELDS
+from memqos.formats.talos import active_resources, installer_tag, is_deleted, is_machine_resource
+from memqos.kubelet.talos_resources import PARTITION_KIND, WORKLOAD_KIND
+from memqos.oom.config_fields import EXPRESSIONS, KIND, POLICY_FIELDS
 from memqos.oom.config_text import (
     OOM_KEYWORD,
     SkippedDocument,
@@ -52,12 +54,14 @@ class TalosFile:
         versions: The distinct Talos versions that it states.
         notes: The documents that were skipped because they cannot be parsed.
         is_complete: Whether it is a complete machine configuration, and so cannot be a patch.
+        kubelet_parts: The names of its parts that decide kubelet's settings.
     """
 
     configs: tuple[Mapping[str, Any], ...] = ()
     versions: tuple[str, ...] = ()
     notes: tuple[Note, ...] = ()
     is_complete: bool = False
+    kubelet_parts: tuple[str, ...] = ()
 
 
 def load_source(source: _Source) -> TalosFile:
@@ -79,20 +83,46 @@ def load_source(source: _Source) -> TalosFile:
         versions=_stated_versions(documents, skipped),
         notes=tuple(map(_skipped_note, skipped)),
         is_complete=any(map(_is_complete_machine_config, documents)),
+        kubelet_parts=_kubelet_parts(documents),
     )
 
 
-def load_patches(patches: Iterable[_Source | None]) -> list[Mapping[str, Any]]:
-    """Return the OOMConfig documents of patches, or raise InputError if a patch has none."""
-    documents = []
+def search_file(content: bytes) -> TalosFile:
+    """Read any file of a repository. Its `configs` can be for different nodes, or be mistaken.
+
+    Raises:
+        InputError: A document that could be an OOMConfig is malformed, a template or encrypted.
+    """
+    documents, skipped = parse_leniently(content)
+    configs = [
+        document for document in _with_node_documents(documents) if _is_for_handler(document)
+    ]
+    for owner in filter(_may_hold_patches, documents):
+        patches = _search_patches(owner, in_patch=isinstance(owner, list))
+        # An object with only that kind can be a reference, such as the target of a patch.
+        configs += (patch for patch in patches if _is_for_handler(patch) and _has_policy(patch))
+    return TalosFile(
+        configs=tuple(configs),
+        versions=_stated_versions(documents, skipped),
+        is_complete=any(map(_is_complete_machine_config, documents)),
+        kubelet_parts=_kubelet_parts(documents),
+    )
+
+
+def load_patches(patches: Iterable[_Source | None]) -> TalosFile:
+    """Read patches as if they were one file, or raise InputError if one has no OOMConfig."""
+    configs: list[Mapping[str, Any]] = []
+    kubelet_parts: list[str] = []
     for number, patch in enumerate(patches, start=1):
         if patch is None:  # This is how yaml.safe_load_all yields an empty document.
             continue
         try:
-            documents += find_configs(patch)
+            documents = _to_documents(patch)
+            configs += find_configs(documents)
+            kubelet_parts += _kubelet_parts(documents)
         except InputError as error:
             raise error.locate(source=f"patch {number}") from None
-    return documents
+    return TalosFile(configs=tuple(configs), kubelet_parts=tuple(kubelet_parts))
 
 
 def find_configs(source: _Source, *, is_machine_config: bool = False) -> list[Mapping[str, Any]]:
@@ -126,7 +156,7 @@ def _to_documents(source: _Source) -> list[object]:
     if not isinstance(source, Mapping):
         return list(source)
     # A mapping comes from Python code, so it may omit the header that Talos requires in a file.
-    is_policy = not source or any(name in source for name in POLICY_FIELDS)
+    is_policy = not source or _has_policy(source)
     if is_policy and "kind" not in source:
         return [{"apiVersion": "v1alpha1", "kind": KIND, **source}]
     return [dict(source)]
@@ -134,6 +164,38 @@ def _to_documents(source: _Source) -> list[object]:
 
 def _is_oom_config(document: object) -> bool:
     return isinstance(document, dict) and document.get("kind") == KIND
+
+
+def _is_for_handler(document: object) -> TypeIs[dict[str, Any]]:
+    """Return whether a document is an OOMConfig, even if its kind is misspelled or encrypted."""
+    if not isinstance(document, dict):
+        return False
+    version = document.get("apiVersion")
+    is_kubernetes_object = "/" in str(version) and not is_ciphertext(version)
+    has_expression = any(name in document for name in EXPRESSIONS)
+    return not is_kubernetes_object and (_is_oom_config(document) or has_expression)
+
+
+def _has_policy(document: Mapping[str, Any]) -> bool:
+    return any(name in document for name in POLICY_FIELDS)
+
+
+def _kubelet_parts(documents: Sequence[object]) -> tuple[str, ...]:
+    """Name the parts that the checks of kubelet read."""
+    parts = []
+    for document in _with_node_documents(documents):
+        kind, kubelet = lookup(document, "kind"), lookup(document, "machine", "kubelet")
+        if kind in (WORKLOAD_KIND, PARTITION_KIND) and not is_deleted(document):
+            parts.append(str(kind))
+        elif kind == "KubeletConfig" and _sets_any(document, "config", "extraArgs"):
+            parts.append("KubeletConfig")
+        elif _sets_any(kubelet, "extraConfig", "extraArgs"):
+            parts.append("machine.kubelet section")
+    return tuple(parts)
+
+
+def _sets_any(section: object, *keys: str) -> bool:
+    return any(lookup(section, key) for key in keys)
 
 
 def _require_plain_oom_config(document: Any) -> Any:
@@ -237,6 +299,11 @@ def _first_node_documents(documents: Sequence[object]) -> list[object]:
     return next(iter(by_node.values()), [])
 
 
+def _with_node_documents(documents: Sequence[object]) -> list[object]:
+    """Return the documents, followed by those of every node in talosctl's output."""
+    return [*documents, *chain.from_iterable(_documents_by_node(documents).values())]
+
+
 def _documents_by_node(documents: Sequence[object]) -> dict[str, list[object]]:
     """Return the documents of each node in the output of ``talosctl get machineconfig``."""
     nodes = {}
@@ -254,9 +321,7 @@ def _stated_versions(
     documents: Sequence[object], skipped: Sequence[SkippedDocument]
 ) -> tuple[str, ...]:
     """Return the distinct versions in the input. Its nodes need not run the same one."""
-    candidates = list(documents)
-    for node_documents in _documents_by_node(documents).values():
-        candidates += node_documents
+    candidates = _with_node_documents(documents)
     for document in skipped:
         candidates += document.version_fields()
     versions = [version for item in candidates if (version := _stated_version(item))]

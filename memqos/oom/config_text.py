@@ -23,8 +23,8 @@ OOM_KEYWORD = re.compile("oom_?config|triggerExpression|cgroupRanking", re.IGNOR
 _DOCUMENT_START = re.compile(rb"^(?=---(?:\s|$))", re.MULTILINE)
 _TEMPLATE_SYNTAX = re.compile(r"\{[{%]")  # `{{` or `{%`
 # A variable of Jinja, Go templates or envsubst. Such a value can still be valid YAML.
-# For example, `{{ trigger }}`, `{{ .Data.threshold }}` or `${INTERVAL}`.
-_PLACEHOLDER = re.compile(r"\{\{-? *[A-Za-z_.$]|\$\{[A-Za-z_]")
+# For example, `{{ trigger }}`, `{{ .Data.threshold }}`, `${INTERVAL}`, `$LIMIT` or `<%= limit %>`.
+_PLACEHOLDER = re.compile(r"\{\{-? *[A-Za-z_.$]|\{%|\$[{(]?[A-Za-z_]|<%=")
 # What cannot produce content of its own: `{% if a %}`, `{% endif %}`, `---` or a comment.
 _CONTROL_STATEMENT = re.compile(r"\{[{%]-? *(?:if|el|end|set)[^{}\n]*\}\}?|^---|#.*", re.MULTILINE)
 # `{% include 'extra.yaml' %}`, an unindented `{{ extra_documents }}`, or a mention of OOM.

@@ -217,7 +217,7 @@ def _config_report(configs: Sequence[OOMConfig]) -> Report:
     for prefix, config in zip(prefixes, configs, strict=False):
         own = (note for note in config.notes if note not in (*shared, *ignored))
         notes = (evolve(note, message=prefix + note.message) for note in own)
-        report += Report(findings=lint_variables(config), notes=notes)
+        report += Report(findings=lint_variables(config), skipped=config.skipped, notes=notes)
     return report + Report(unchecked=ignored)
 
 

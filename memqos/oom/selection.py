@@ -68,6 +68,6 @@ def ranking_report(selection: Selection, config: OOMConfig) -> Report:
         if item.error
     ]
     if selection.victim is None:
-        return Report(findings=findings, notes=notes, unchecked=errors)
+        return Report(findings=findings, skipped=config.skipped, notes=notes, unchecked=errors)
     # The victim stands, because Talos also skips the candidates with errors.
-    return Report(findings=findings, notes=(*notes, *errors))
+    return Report(findings=findings, skipped=config.skipped, notes=(*notes, *errors))

@@ -7,12 +7,13 @@ UNKNOWN, and leaves a failure as it is.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from attrs import evolve
 
 from memqos.base.subjects import Subject
 from memqos.base.wording import format_names, join_words
+from memqos.manifests.manifest_set import ManifestSet
 from memqos.oom.killable import KillablePod, KillablePods
 from memqos.reporting.findings import Note
 from memqos.reporting.missing_inputs import MissingInput
@@ -64,6 +65,16 @@ def with_doubts(
     )
     message = f"{'. Also, '.join(doubts)}. To get an answer, {advice}"
     return KillablePods(pods=pods, report=report + Report(unchecked=[Note(message)]))
+
+
+def paths_without_namespace(targets: Iterable[ManifestSet]) -> set[str]:
+    """Return the ``without_namespace`` argument of `with_doubts`."""
+    return {
+        path
+        for target in targets
+        for path, workload in target.definitions.items()
+        if not workload.has_namespace
+    }
 
 
 def _deployer_doubts(kinds: Collection[str], protected: Collection[str]) -> Iterator[str]:

@@ -87,6 +87,8 @@ def test_compare_drift_without_numa_nodes_raises_input_error() -> None:
 VALID_ARGUMENTS: dict[str, dict[str, Any]] = {
     "Candidate": {"path": "a", "oom_class": "Burstable"},
     "OOMPolicy": {},
+    "check_oom_config": {},
+    "list_killable": {"pods": "{kind: Pod, metadata: {name: a}, spec: {containers: [{name: a}]}}"},
     "ValidationInput": validation_input.keywords,
     "audit_cgroups": {"tree": CgroupTree()},
     "compare_drift": {"recorded": {0: 1}, "current": {0: 1}},

@@ -18,19 +18,20 @@ from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.resolve import NO_WORKLOADS, Admitted, admit, admit_valid
 from memqos.memory_qos.plan.target_report import unapplied_limit_ranges
 from memqos.oom.config import OOMConfig
-from memqos.oom.config_check import ConfigCheck
-from memqos.oom.killable import KillablePods, check_killable
-from memqos.oom.unseen_pods import with_doubts
+from memqos.oom.config_check import OOMConfigCheck
+from memqos.oom.killable import KillablePods
+from memqos.oom.unseen_pods import paths_without_namespace, with_doubts
 from memqos.reporting.findings import Note
 from memqos.reporting.report import Report
 from memqos.repository.releases.declarations import DEPLOYERS
 from memqos.repository.review.scan import Scan
 from memqos.repository.review.unapplied_edits import UnappliedEdits
 from memqos.repository.search.inventory import SkipReason
+from memqos.triage.killable import list_killable
 
 
 def check_scan(scan: Scan, config: OOMConfig, *, protected: Collection[str]) -> KillablePods:
-    """Return the result of `check_killable` for the pods of all targets.
+    """Return the result of `list_killable` for the pods of all targets.
 
     Args:
         scan: The manifests, read and rendered with `ScanOptions.must_render`.
@@ -57,7 +58,7 @@ def check_scan(scan: Scan, config: OOMConfig, *, protected: Collection[str]) -> 
         if not result.report.is_conclusive:
             return result
     try:
-        result = check_killable(config, pods, protected=protected)
+        result = list_killable(pods, config, protect=protected)
     except InputError as error:  # The notes can explain why there are no pods.
         notes = (note for item in admitted.values() for note in item.report.notes)
         reasons = (note for note in notes if note != NO_WORKLOADS and not note.is_detail)
@@ -68,7 +69,7 @@ def check_scan(scan: Scan, config: OOMConfig, *, protected: Collection[str]) -> 
     return _with_scan_doubts(evolve(result, report=result.report + inputs), scan, protected)
 
 
-def add_locations(result: KillablePods, sources: SourceMap, check: ConfigCheck) -> KillablePods:
+def add_locations(result: KillablePods, sources: SourceMap, check: OOMConfigCheck) -> KillablePods:
     """Point each finding to the definition of its pod, or to the OOM configuration."""
     findings = (
         evolve(item, location=sources.locate(item)) if item.pod else check.locate(item)
@@ -104,7 +105,7 @@ def _with_scan_doubts(
         unapplied = scan.unapplied
     if protected:  # A file that was not checked can define such a pod, or remove its limit.
         result = evolve(result, report=result.report + Report(unchecked=scan.record.gap_notes))
-    paths = set(_paths_without_namespace(scan))
+    paths = paths_without_namespace(scan.targets.values())
     changers = dict(_patching_files(scan, unapplied))
     return with_doubts(
         result, protected, deployers=deployers, changers=changers, without_namespace=paths
@@ -137,10 +138,3 @@ def _deployers_in_templates(scan: Scan) -> Iterator[str]:
         if is_file_inside(file, root) and not inventory.is_left_out(file):
             with suppress(MemqosError):  # Helm has reported this, if it needs the file.
                 yield from deployers_in_file(file)
-
-
-def _paths_without_namespace(scan: Scan) -> Iterator[str]:
-    for target in scan.targets.values():
-        for path, workload in target.definitions.items():
-            if not workload.has_namespace:
-                yield path

@@ -22,6 +22,7 @@ from memqos.kubelet.validation.policy_options import OPTIONS_FIELD
 from memqos.kubelet.validation.talos_resources import resource_errors
 from memqos.reporting.advice import fix
 from memqos.reporting.findings import Finding, Note
+from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 from memqos.reporting.report import Report
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules.kubelet import CONFIG_UNDECODABLE, UNKNOWN_KUBELET_FIELD
@@ -44,6 +45,8 @@ PROTECTED_FIELDS: Final = (
 )
 #: The `_NewField.first_minor` of a field that no known kubelet has.
 _AFTER_KNOWN_KUBELETS: Final = NEWEST_KUBELET + 1
+#: Names the OOMConfig that is beside kubelet's settings.
+UNREAD_OOM_CONFIG: Final = SkippedCheck("oom-config", MissingInput.OOM_CONFIG_CHECK)
 _CONSEQUENCE: Final = "kubelet will not start after the next boot"
 
 

@@ -22,6 +22,7 @@ from memqos.kubelet.validation.choices import new_values
 from memqos.kubelet.validation.millibytes import millibyte_warnings
 from memqos.kubelet.validation.rejections import state_caution
 from memqos.kubelet.validation.review import review_config
+from memqos.kubelet.validation.talos import UNREAD_OOM_CONFIG
 from memqos.memory_manager.policy.numa_admission import Admission
 from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.remediation.node_access import default_access
@@ -244,7 +245,8 @@ def _remaining_errors(inputs: ValidationInput, reservation: Reservation) -> Repo
     # has not seen, become plain notes.
     unchecked = (*new_values(config, version).values(), *other_node_notes(config, version))
     other_doubts = [note for note in report.unchecked if note not in unchecked]
-    return Report(findings=errors, unchecked=unchecked, notes=other_doubts)
+    skipped = [UNREAD_OOM_CONFIG] if config.source.has_oom_config else []
+    return Report(findings=errors, skipped=skipped, unchecked=unchecked, notes=other_doubts)
 
 
 def _advice_without_edit(error: Finding, config: KubeletConfig, version: int) -> Advice:

@@ -16,7 +16,7 @@ from memqos.base.versions import (
 )
 from memqos.kubelet._gate_table import KNOWN_GATES
 from memqos.oom.config import parse_oom_config
-from memqos.oom.config_check import check_config
+from memqos.oom.config_check import check_oom_config
 from tests.support.inputs.releases import NEXT_TALOS
 from tests.support.oom.talos_triggers import TRIGGERS_IN_TALOS
 
@@ -62,4 +62,4 @@ def test_unknown_field_may_exist_only_in_a_newer_talos(
 ) -> None:
     text = f"{{apiVersion: v1alpha1, kind: OOMConfig, sampleInterval: {interval}, cooldown: 5s}}"
 
-    assert check_config(text, talos=talos).report.status() == status
+    assert check_oom_config(text, talos=talos).report.status() == status

@@ -6,7 +6,7 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.oom.config import parse_oom_config
-from memqos.oom.config_check import check_config
+from memqos.oom.config_check import check_oom_config
 
 
 DISABLED = (
@@ -25,14 +25,14 @@ ENCRYPTED_MACHINE = f"version: {CIPHERTEXT}\nmachine:\n  type: {CIPHERTEXT}\n{SO
     [MACHINE, "kind: LinkConfig\nname: {{ a }}: b\n", "{% endif %}\n", "machine: [\n"],
 )
 def test_malformed_document_of_another_kind_is_skipped(other: str) -> None:
-    check = check_config(f"{other}---\n{DISABLED}")
+    check = check_oom_config(f"{other}---\n{DISABLED}")
 
     assert check.report.status() == "OK"
     assert [note.is_essential for note in check.report.notes] == [True]
 
 
 def test_template_without_an_oom_config_has_the_defaults() -> None:
-    config = check_config(MACHINE).config
+    config = check_oom_config(MACHINE).config
 
     assert config is not None
     assert len(config.default_fields) == 2
@@ -50,7 +50,7 @@ def test_template_without_an_oom_config_has_the_defaults() -> None:
 )
 def test_malformed_document_that_could_be_an_oom_config_is_an_error(other: str) -> None:
     with pytest.raises(InputError, match="line"):
-        check_config(f"{DISABLED}---\n{other}")
+        check_oom_config(f"{DISABLED}---\n{other}")
 
 
 @pytest.mark.parametrize(
@@ -63,7 +63,7 @@ def test_malformed_document_that_could_be_an_oom_config_is_an_error(other: str) 
 )
 def test_template_that_is_valid_yaml_is_not_called_invalid(field: str) -> None:
     with pytest.raises(InputError, match=field.partition(":")[0]):
-        check_config(f"apiVersion: v1alpha1\nkind: OOMConfig\n{field}")
+        check_oom_config(f"apiVersion: v1alpha1\nkind: OOMConfig\n{field}")
 
 
 @pytest.mark.parametrize(
@@ -82,25 +82,25 @@ def test_template_that_is_valid_yaml_is_not_called_invalid(field: str) -> None:
 def test_stated_version_is_used_unless_one_is_passed(other: str, version: str | None) -> None:
     text = f"{DISABLED}---\n{other}\n"
 
-    assert check_config(text).talos == version
-    assert check_config(text, talos="1.13.9").talos == "1.13.9"
+    assert check_oom_config(text).talos == version
+    assert check_oom_config(text, talos="1.13.9").talos == "1.13.9"
 
 
 def test_disabled_handler_is_information() -> None:
-    (finding,) = check_config(DISABLED).report.findings
+    (finding,) = check_oom_config(DISABLED).report.findings
 
     assert (finding.code, finding.severity) == ("trigger-constant", "info")
 
 
 def test_handler_that_a_talos_bug_disables_is_a_warning() -> None:
-    check = check_config({"cgroupRankingExpression": "1.0"}, talos="1.12.3")
+    check = check_oom_config({"cgroupRankingExpression": "1.0"}, talos="1.12.3")
 
     assert check.report.status(["warning"]) == "FAIL"
 
 
 def test_stated_version_without_an_oom_handler_is_an_error() -> None:
     with pytest.raises(InputError, match=r"file states Talos v1\.9\.1"):
-        check_config(f"{DISABLED}---\ntalosVersion: v1.9.1\n")
+        check_oom_config(f"{DISABLED}---\ntalosVersion: v1.9.1\n")
 
 
 def test_sops_metadata_is_ignored_in_a_configuration_and_a_patch() -> None:
@@ -127,7 +127,7 @@ def test_copies_that_differ_only_in_sops_metadata_count_once(text: str) -> None:
 
 
 def test_sops_key_without_metadata_is_an_unknown_field() -> None:
-    assert check_config(f"{DISABLED}sops: true\n").report.status() == "FAIL"
+    assert check_oom_config(f"{DISABLED}sops: true\n").report.status() == "FAIL"
 
 
 @pytest.mark.parametrize(
@@ -142,9 +142,9 @@ def test_sops_key_without_metadata_is_an_unknown_field() -> None:
 )
 def test_encrypted_oom_config_raises_and_names_sops(text: str) -> None:
     with pytest.raises(InputError, match="sops -d"):
-        check_config(text)
+        check_oom_config(text)
     with pytest.raises(InputError, match="sops -d"):
-        check_config(DISABLED, patches=[text])
+        check_oom_config(DISABLED, patches=[text])
 
 
 def test_encrypted_machine_config_without_an_oom_config_has_the_defaults() -> None:

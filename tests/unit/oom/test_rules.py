@@ -10,7 +10,7 @@ from memqos.manifests.reader import parse_manifests
 from memqos.manifests.resolve import admit_valid
 from memqos.oom.candidates import select_victim_in_tree
 from memqos.oom.config import parse_oom_config
-from memqos.oom.config_check import check_config
+from memqos.oom.config_check import check_oom_config
 from memqos.oom.killable import check_killable
 from memqos.oom.recording import replay
 from memqos.oom.talos_versions import FIXED_1_12, FIXED_1_13
@@ -52,7 +52,7 @@ def config_findings(example: str) -> tuple[Finding, ...]:
         base = '`triggerExpression: "false"`'
     texts = [HEADER + "\n".join(re.findall("`(.*?)`", part)) for part in (base, patch) if part]
     version = re.search(r"on Talos ([\d.]+)", example)
-    check = check_config(texts[0], patches=texts[1:], talos=version and version[1])
+    check = check_oom_config(texts[0], patches=texts[1:], talos=version and version[1])
     return check.report.findings
 
 

@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 from memqos.base.wording import sentence
 from memqos.oom.config import single_expression_note
-from memqos.oom.config_check import ConfigCheck
+from memqos.oom.config_check import OOMConfigCheck
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules.oom import KILLS_LIMITED, TRIGGER_CONSTANT
 from memqos_cli.output.model import Screen
@@ -16,7 +16,7 @@ from memqos_cli.output.oom.labels import assumed_talos
 _ABSENT = "There is no OOMConfig, so Talos' defaults apply."
 
 
-def config_screen(check: ConfigCheck, fail_on: Collection[str], *, talos: str) -> Screen:
+def config_screen(check: OOMConfigCheck, fail_on: Collection[str], *, talos: str) -> Screen:
     """Describe whether Talos accepts the configuration."""
     assumed = assumed_talos(check.talos) if check.depends_on_version else ""
     ignored = check.config.ignored_field if check.config else None
@@ -31,7 +31,7 @@ def config_screen(check: ConfigCheck, fail_on: Collection[str], *, talos: str) -
     )
 
 
-def _headlines(check: ConfigCheck, fail_on: Collection[str]) -> list[str]:
+def _headlines(check: OOMConfigCheck, fail_on: Collection[str]) -> list[str]:
     failures = check.report.failures(fail_on)
     if check.is_valid is None:
         if all("undeclared" in finding.evidence for finding in check.report.findings):
@@ -50,7 +50,7 @@ def _headlines(check: ConfigCheck, fail_on: Collection[str]) -> list[str]:
     return [_ABSENT if _is_absent(check) else "The OOMConfig is valid."]
 
 
-def _is_absent(check: ConfigCheck) -> bool:
+def _is_absent(check: OOMConfigCheck) -> bool:
     return check.config is not None and not check.config.has_document
 
 

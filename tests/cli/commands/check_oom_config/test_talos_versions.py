@@ -5,7 +5,7 @@ import re
 import pytest
 
 from memqos.errors import InputError
-from memqos.oom.config_check import check_config
+from memqos.oom.config_check import check_oom_config
 from memqos.oom.talos_versions import talos_rules
 from tests.support.commands.cases import CASES
 from tests.support.commands.program import memqos
@@ -107,7 +107,7 @@ def test_usage_derivative_warns_in_check_and_replay(file: str) -> None:
 def test_usage_derivative_warns_only_before_1_15(version: str | None, warns: bool) -> None:
     text = config("d_qos_memory_current[Besteffort] > 1.0")
 
-    codes = [finding.code for finding in check_config(text, talos=version).report.findings]
+    codes = [finding.code for finding in check_oom_config(text, talos=version).report.findings]
 
     assert ("derivative-always-zero" in codes) is warns
 
@@ -176,13 +176,13 @@ def test_ignored_expression_is_an_error(text: str, version: str, ignored: list[s
 )
 def test_minor_version_keeps_the_patch_release_of_the_file(given: str, used: str) -> None:
     text = f"talosVersion: v1.13.2\n---\n{config(ranking=None)}"
-    assert check_config(text, talos=given).talos == used
+    assert check_oom_config(text, talos=given).talos == used
 
 
 @pytest.mark.parametrize(("version", "fixed"), [("1.12", "1.12.10"), ("v1.13", "1.13.6")])
 def test_single_expression_needs_the_patch_release(version: str, fixed: str) -> None:
     with pytest.raises(InputError, match=f"before {fixed} ignores triggerExpression"):
-        check_config(config(ranking=None), talos=version)
+        check_oom_config(config(ranking=None), talos=version)
 
 
 @pytest.mark.parametrize(
@@ -208,6 +208,6 @@ def test_verdict_names_a_decisive_assumed_release(
 def test_advice_to_use_qos_variables_names_a_release_with_them(
     version: str, upgrade: bool
 ) -> None:
-    report = check_config(config("memory_full_avg10 > 60.0"), talos=version).report
+    report = check_oom_config(config("memory_full_avg10 > 60.0"), talos=version).report
     (finding,) = (item for item in report.findings if item.code == "root-pressure")
     assert ("1.12.11" in finding.advice.explanation) is upgrade

@@ -274,6 +274,7 @@ def test_every_plan_code_has_a_test_case() -> None:
     workload_codes.add("running-pods-do-not-fit")  # See test_room_checks.py.
     workload_codes.add("invalid-kubelet-config")  # See test_found_configs.py.
     workload_codes |= {"quota-blocks-update", "quota-requires-size"}  # See test_quotas.py.
+    workload_codes.add("faulty-oom-config")  # See tests/unit/oom/test_found_configs.py.
     # See test_mistakes.py.
     workload_codes |= {"invalid-embedded-yaml", "limit-far-above-request", "limit-too-small"}
     assert {case[0] for case in (*CASES, *CHANGES)} | refused | workload_codes | measured >= {
