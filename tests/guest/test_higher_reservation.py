@@ -22,8 +22,6 @@ from tests.support.guest.standalone_node import (
 )
 
 
-pytestmark = pytest.mark.full
-
 MIB = 1 << 20
 PODS = "/api/v1/namespaces/default/pods"
 # With the Static policy, the checkpoint would stop kubelet after a change of a reservation.
