@@ -115,7 +115,12 @@ def read_runtime_settings(container: Mapping[str, Any]) -> RuntimeSettings:
     """Read the environment and the command line of a container."""
     invocation = read_invocation(container)
     text = " ".join(chain(invocation.words, *invocation.variables))
-    return _settings_of(invocation) if _MARK.search(text) else _NO_SETTINGS
+    return _settings_of(invocation) if may_state_size(text) else _NO_SETTINGS
+
+
+def may_state_size(text: str) -> bool:
+    """Return whether some text has a part of an option or a variable with a size."""
+    return _MARK.search(text) is not None
 
 
 @lru_cache(maxsize=256)  # The replicas in a cluster's pod list are read only once.

@@ -134,9 +134,13 @@ def _secret_of(secret: object) -> MissingPart:
 
 def may_replace_size(replacements: Iterable[object]) -> bool:
     """Return whether one of some replacements can write a request or limit."""
+    return any(map(_PATH_OF_SIZE.search, replaced_paths(replacements)))
+
+
+def replaced_paths(replacements: Iterable[object]) -> Iterator[str]:
+    """Yield the path of each field that some replacements write."""
     targets = (each for item in replacements for each in list_at(item, key_in(item, "targets")))
-    paths = (path for each in targets for path in list_at(each, key_in(each, "fieldPaths")))
-    return any(_PATH_OF_SIZE.search(str(path)) for path in paths)
+    return (str(path) for each in targets for path in list_at(each, key_in(each, "fieldPaths")))
 
 
 def remote_urls(parts: Iterable[MissingPart]) -> Iterator[str]:

@@ -97,6 +97,7 @@ class Kustomization:
         selection: The `FolderListing.selection`, if it lists only a part of them.
         changes_resources: Whether it or a base does more than list resources.
         needs_helm: Whether it or a base has a Helm chart.
+        lists_remote_objects: Whether it lists a remote resource or base itself.
         replaces_sizes: Whether it or one of its components has a replacement for a size.
     """
 
@@ -114,6 +115,7 @@ class Kustomization:
     selection: str = ""
     changes_resources: bool = False
     needs_helm: bool = False
+    lists_remote_objects: bool = False
     replaces_sizes: bool = False
 
     @property
@@ -142,6 +144,14 @@ class Kustomization:
             found |= new
             pending += new.values()
         return found
+
+    def lacks_objects(self, lacking_charts: set[str]) -> bool:
+        """Return whether any objects of it or of a base are left out.
+
+        `lacking_charts` are the opened paths of the kustomizations with a chart that is missing.
+        """
+        has_remote = any(part.has_any_objects for part in self.inputs.missing_parts)
+        return has_remote or not lacking_charts.isdisjoint(self.inputs.originals)
 
     def input_files(self, paths: Paths) -> set[str]:
         """Return its files, as a search names them."""

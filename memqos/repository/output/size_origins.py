@@ -22,6 +22,7 @@ from memqos.manifests.pod import Pod
 from memqos.manifests.tracing.release_values import memory_in
 from memqos.manifests.tracing.templates import is_named_after
 from memqos.manifests.tracing.written_text import definition_search, use_search
+from memqos.manifests.workload import Workload
 from memqos.manifests.wrong_keys import SIDES
 from memqos.repository.charts.markers import memory_blocks
 from memqos.repository.files.facts import Facts, find_line, for_each
@@ -66,9 +67,9 @@ def with_size_origins(
     if not sizes:
         return manifests
     owners = {block: block.owner for block in manifests.amounts if block.owner}
-    owners |= {
-        block: item.pod for item in manifests.definitions.values() for block in item.amounts
-    }
+    partial = [item.workload for item in manifests.partial_objects]
+    for item in (*manifests.definitions.values(), *partial):
+        owners |= dict.fromkeys(item.amounts, item.pod)
     if target.chart:
         variables = _in_release(list(_given(target.chart.merged_values or {}, sizes)), owners)
     else:
@@ -83,12 +84,17 @@ def with_size_origins(
         }
         return evolve(block, amounts=amounts)
 
-    definitions = {
-        path: evolve(item, amounts=tuple(map(with_origins, item.amounts)))
-        for path, item in manifests.definitions.items()
-    }
-    amounts = tuple(map(with_origins, manifests.amounts))
-    return evolve(manifests, definitions=definitions, amounts=amounts)
+    def annotated(item: Workload) -> Workload:
+        return evolve(item, amounts=tuple(map(with_origins, item.amounts)))
+
+    return evolve(
+        manifests,
+        definitions={path: annotated(item) for path, item in manifests.definitions.items()},
+        amounts=tuple(map(with_origins, manifests.amounts)),
+        partial_objects=tuple(
+            evolve(item, workload=annotated(item.workload)) for item in manifests.partial_objects
+        ),
+    )
 
 
 def _in_folder(sizes: Sequence[SubstitutedSize], owners: _Owners) -> dict[_Place, SubstitutedSize]:

@@ -83,12 +83,10 @@ def without_patched_amounts(
     patched = (item for item in state.manifests if item.edits.patches or item.edits.components)
     files = {file for item in patched if item.deployment for file in item.manifest_files}
     for outcome in state.outcomes:
-        source = outcome.target.source
         causes = {problem.cause for problem in outcome.problems}
         if causes - {Cause.LEFT_OUT}:  # Its output can lack an object.
             files.difference_update(outcome.target.manifest_files)
-        elif causes and isinstance(source, Kustomization):  # A patch can be for a remote object.
-            files -= {real(patch.location.file) for patch in source.inputs.patches.values()}
+        files -= outcome.uncertain_files
     if not files:
         return tuple(blocks)
 
