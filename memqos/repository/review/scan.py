@@ -30,6 +30,7 @@ from memqos.repository.report.gaps import unapplied_release
 from memqos.repository.report.record import ScanRecord
 from memqos.repository.review.chart_conventions import as_read_by_charts
 from memqos.repository.review.clusters import distinct_problems, equal_targets
+from memqos.repository.review.corrected_sizes import without_corrected_sizes
 from memqos.repository.review.destinations import (
     Destinations,
     undeployed_files,
@@ -40,11 +41,7 @@ from memqos.repository.review.other_tools import find_release_files
 from memqos.repository.review.post_renderers import without_post_rendered_sizes
 from memqos.repository.review.sample_folders import undeployed_test_folders
 from memqos.repository.review.shared_policies import with_shared_policies
-from memqos.repository.review.sources import (
-    SourceContents,
-    review_leftovers,
-    without_patched_amounts,
-)
+from memqos.repository.review.sources import SourceContents, review_leftovers
 from memqos.repository.review.unapplied_edits import (
     UnappliedEdits,
     patched_namespaces,
@@ -120,7 +117,7 @@ def review(state: Rendering, checks: Checks, facts: Facts) -> Scan:
     targets = without_replaced_counts(targets, state)
     targets, distinct = _with_policies_by_cluster(targets, state)
     plain = targets[_PLAIN_TARGET]
-    plain = evolve(plain, amounts=without_patched_amounts(plain.amounts, state))
+    plain = evolve(plain, amounts=without_corrected_sizes(plain.amounts, state))
     targets = {
         _PLAIN_TARGET: evolve(plain, findings=(*plain.findings, *size_gaps(unapplied, targets))),
         **{target.name: targets[target.name] for target in distinct},

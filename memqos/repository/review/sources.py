@@ -9,15 +9,13 @@ pods or amounts that nothing has checked.
 from __future__ import annotations
 
 import posixpath
-from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from memqos.errors import MemqosError
 from memqos.formats.documents import Document
-from memqos.manifests.amounts import ResourcesBlock, Sizes
+from memqos.manifests.amounts import ResourcesBlock
 from memqos.reporting.findings import Finding
-from memqos.repository.files.errors import Cause
 from memqos.repository.files.facts import File
 from memqos.repository.files.paths import is_below
 from memqos.repository.kustomizations.model import Kustomization
@@ -70,37 +68,6 @@ def files_with_amounts(state: Rendering) -> Iterator[File]:
         is_read = _was_read_by_search(inventory.name_of(file), inventory)
         if file.endswith(EXTENSIONS) and not (is_read or inventory.is_left_out(file)):
             yield File(file, root)
-
-
-def without_patched_amounts(
-    blocks: Sequence[ResourcesBlock], state: Rendering
-) -> tuple[ResourcesBlock, ...]:
-    """Drop the amounts in the sources of a patched folder that no output has.
-
-    Unlike the base of an overlay, such a file is deployed only with its patches.
-    """
-    real = state.inventory.paths.real
-    patched = (item for item in state.manifests if item.edits.patches or item.edits.components)
-    files = {file for item in patched if item.deployment for file in item.manifest_files}
-    for outcome in state.outcomes:
-        causes = {problem.cause for problem in outcome.problems}
-        if causes - {Cause.LEFT_OUT}:  # Its output can lack an object.
-            files.difference_update(outcome.target.manifest_files)
-        files -= outcome.uncertain_files
-    if not files:
-        return tuple(blocks)
-
-    rendered: dict[str, list[Sizes]] = defaultdict(list)  # by file, those of each target
-    for target, manifests in state.manifests.items():
-        sizes = manifests.sizes
-        for file in files.intersection(target.manifest_files):
-            rendered[file].append(sizes)
-
-    def as_deployed(block: ResourcesBlock) -> ResourcesBlock:
-        outputs = rendered[real(block.source)]
-        return block.with_only({size for each in outputs for size in block.sizes & each})
-
-    return tuple(as_deployed(item) if real(item.source) in files else item for item in blocks)
 
 
 def possible_leftovers(state: Rendering) -> Iterator[File]:
