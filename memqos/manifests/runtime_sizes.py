@@ -26,6 +26,7 @@ from memqos.manifests.launches import (
 )
 from memqos.manifests.nodejs import NODE
 from memqos.manifests.runtimes import HEAP, Runtime, is_detached_size, option_lists
+from memqos.reporting.findings import Location
 
 
 GO_VARIABLE = "GOMEMLIMIT"
@@ -75,6 +76,8 @@ class RuntimeSize(NamedTuple):
         heap_bytes: The size of the heap, after any `correction`. 0 for any other size.
         requirement: If the runtime rejects the size, what it must be, in words.
         correction: The option as it was evidently meant, if the runtime rejects it.
+        config_map: The name of the ConfigMap that has the option, if any.
+        location: Its line in that ConfigMap, unless that was rendered.
     """
 
     runtime: str
@@ -84,6 +87,8 @@ class RuntimeSize(NamedTuple):
     heap_bytes: int = 0
     requirement: str | None = None
     correction: str | None = None
+    config_map: str | None = None
+    location: Location | None = None
 
     @property
     def text(self) -> str:
