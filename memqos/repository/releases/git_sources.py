@@ -55,6 +55,11 @@ class GitSources:
         return Counter(project for project, _ in self.paths)
 
 
+def project_name(url: str) -> str:
+    """Return the name of a clone, in lowercase: ``fleet`` for ``shop/fleet.git``."""
+    return _project(url).rpartition("/")[2]
+
+
 def _project(url: str) -> str:
     """Return ``shop/fleet`` for ``git@example.com:shop/fleet.git``, and for its other URLs."""
     return "/".join(re.split("[/:]", url.lower().rstrip("/").removesuffix(".git"))[-2:])

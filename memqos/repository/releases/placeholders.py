@@ -13,9 +13,11 @@ from typing import Any
 
 from memqos.formats.fields import lookup, map_strings, strings_in
 from memqos.formats.helm_values import typed, walk
+from memqos.manifests.gitops import mentions_other_size
 from memqos.manifests.kinds import POLICY_KINDS
 from memqos.manifests.names import PLACEHOLDER
 from memqos.manifests.objects import iterate_containers
+from memqos.manifests.runtime_sizes import GO_VARIABLE
 from memqos.manifests.wrong_keys import SIDES
 
 
@@ -37,6 +39,18 @@ def variables_in_sizes(values: list[object]) -> set[str]:
         if isinstance(value, str):
             lines = [value] if _is_size_key(path[-1]) else _size_lines(value)
             names.update(name for line in lines for name in variables_in(line))
+    return names
+
+
+def variables_in_any_size(text: str) -> set[str]:
+    """Like `variables_in_sizes` for a file, but also for the size of a heap or of a volume."""
+    names = variables_in_sizes([text])
+    for item in _LIST_ITEM.split(text):
+        # The name of an environment variable and its value are on different lines.
+        is_size_variable = GO_VARIABLE in item
+        for line in item.split("\n"):
+            if mentions_other_size(line) or (is_size_variable and "value" in line):
+                names.update(variables_in(line))
     return names
 
 

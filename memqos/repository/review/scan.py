@@ -37,6 +37,11 @@ from memqos.repository.review.destinations import (
     with_distant_sources,
 )
 from memqos.repository.review.exclusions import problems_with_exclusions
+from memqos.repository.review.other_repositories import (
+    PassedFolders,
+    gaps_in_passed_folders,
+    passed_folders,
+)
 from memqos.repository.review.other_tools import find_release_files
 from memqos.repository.review.post_renderers import without_post_rendered_sizes
 from memqos.repository.review.sample_folders import undeployed_test_folders
@@ -105,11 +110,12 @@ def review(state: Rendering, checks: Checks, facts: Facts) -> Scan:
     problems += patched_namespaces(state)
     problems = for_each(partial(_with_line, facts), distinct_problems(problems))
     unapplied = unapplied_edits(state, facts)
+    passed = passed_folders(state)
     release_files = find_release_files(state, facts)
     rendered = _rendered_manifests(state, facts)
     leftovers, unparsed = review_leftovers(checks.sources.leftovers, state)
 
-    plain = _plain_manifests(state, checks.sources)
+    plain = _plain_manifests(state, checks.sources, passed)
     targets = as_read_by_charts({_PLAIN_TARGET: plain, **rendered}, state, facts)
     targets, unread_values = locate_values(checks.values, targets, plain.amounts, inventory, facts)
     targets[_PLAIN_TARGET] = without_policies_of_other_folders(targets[_PLAIN_TARGET], state)
@@ -118,8 +124,12 @@ def review(state: Rendering, checks: Checks, facts: Facts) -> Scan:
     targets, distinct = _with_policies_by_cluster(targets, state)
     plain = targets[_PLAIN_TARGET]
     plain = evolve(plain, amounts=without_corrected_sizes(plain.amounts, state))
+    unapplied_sizes = [
+        *size_gaps(unapplied, targets),
+        *gaps_in_passed_folders(passed, inventory, facts),
+    ]
     targets = {
-        _PLAIN_TARGET: evolve(plain, findings=(*plain.findings, *size_gaps(unapplied, targets))),
+        _PLAIN_TARGET: evolve(plain, findings=(*plain.findings, *unapplied_sizes)),
         **{target.name: targets[target.name] for target in distinct},
     }
 
@@ -137,7 +147,7 @@ def review(state: Rendering, checks: Checks, facts: Facts) -> Scan:
         skipped=[*skipped, *_components(state)],
         problems=[*problems, *checks.problems],
         gaps=gaps,
-        details=[*checks.details, *_missing_folders(state)],
+        details=[*checks.details, *_missing_folders(state, passed)],
         hidden_releases=count_hidden_releases(state, facts),
         release_files=release_files,
         test_folders=undeployed_test_folders(state),
@@ -184,9 +194,9 @@ def _rendered_manifests(state: Rendering, facts: Facts) -> dict[str, ManifestSet
     return dict(for_each(reviewed, (item for item in state.outcomes if item.manifests)))
 
 
-def _missing_folders(state: Rendering) -> Iterator[Note]:
+def _missing_folders(state: Rendering, passed: PassedFolders) -> Iterator[Note]:
     """Yield the details behind the count of the deployers whose sources were not checked."""
-    missing = (item for item in state.deployments if item.source is None)
+    missing = (item for item in state.deployments if item.source is None and item not in passed)
     paths = {f"{item.folder.path} ({item.deployer.name})" for item in missing}
     label = "these deployed folders are missing or belong to another repository"
     for note in list_paths(label, None, paths, complete=True):
@@ -205,13 +215,19 @@ def _with_line(facts: Facts, problem: Problem) -> Problem:
     return problem._replace(location=location)
 
 
-def _plain_manifests(state: Rendering, sources: SourceContents) -> ManifestSet:
+def _plain_manifests(
+    state: Rendering, sources: SourceContents, passed: PassedFolders
+) -> ManifestSet:
     """Add what concerns all targets to the manifests that needed no rendering."""
     plain, inventory = state.plain, state.inventory
     kinds = Counter(plain.unknown_kinds)
     for manifests in state.manifests.values():
         kinds += Counter(manifests.unknown_kinds)
-    resolved = {step.deployer for step in state.followed if step.is_resolved}
+    resolved = set()
+    for step in state.followed:
+        is_passed = all(item.source or item in passed for item in step.deployments)
+        if step.is_resolved or (step.deployments and is_passed):
+            resolved.add(step.deployer)
     kinds -= Counter(item.qualified_kind for item in resolved)
     real = inventory.paths.real
     in_use = set(map(real, inventory.options.config_files))

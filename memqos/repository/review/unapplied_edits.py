@@ -67,8 +67,12 @@ class UnappliedEdits(NamedTuple):
 def unapplied_edits(state: Rendering, facts: Facts) -> list[UnappliedEdits]:
     """Return the edits of the deployers and override files that no target has got."""
     unbuilt = [item for item in state.deployments if item.source is None and item.folder.edits]
-    folders = _searched_folders(state.inventory) if unbuilt else set()
-    of_deployers = (_of_deployer(item, folders, state.inventory, facts) for item in unbuilt)
+    inventory = state.inventory
+    folders = searched_folders(inventory) if unbuilt else set()
+    of_deployers = (
+        edits_of_deployer(item, item.possible_folders(folders, inventory), inventory, facts)
+        for item in unbuilt
+    )
     return [*of_deployers, *_of_override_files(state, facts)]
 
 
@@ -98,11 +102,11 @@ def patched_namespaces(state: Rendering) -> Iterator[Problem]:
             yield Problem.of(Cause.TEMPLATE_PATCH, message, Identity.of_object(item))
 
 
-def _of_deployer(
-    deployment: Deployment, folders: Collection[str], inventory: Inventory, facts: Facts
+def edits_of_deployer(
+    deployment: Deployment, matches: Collection[str], inventory: Inventory, facts: Facts
 ) -> UnappliedEdits:
+    """Describe the edits of a deployment, given the real paths that it may deploy."""
     item, path = deployment.deployer, deployment.folder.path
-    matches = deployment.possible_folders(folders, inventory)
     return UnappliedEdits(
         deployer=DEPLOYER_NAMES.get(item.qualified_kind, item.kind),
         subject=evolve(item, provenance=item.provenance._replace(name=item.file)).subject,
@@ -113,7 +117,7 @@ def _of_deployer(
     )
 
 
-def _searched_folders(inventory: Inventory) -> set[str]:
+def searched_folders(inventory: Inventory) -> set[str]:
     """Return the real paths of the folders in or below which the search has found files."""
     files = (*inventory.files, *(item.file for item in inventory.kustomizations.values()))
     directories = {inventory.paths.real(item) for item in set(map(posixpath.dirname, files))}
