@@ -65,14 +65,13 @@ def read_missing_objects(
 def _as_deployed(
     item: PatchedObject, file: str, target: Target, parse: _Parse
 ) -> Iterator[DeployedObject]:
-    import yaml  # noqa: PLC0415 - slow to import
+    from memqos.formats.goyaml import encode  # noqa: PLC0415 - slow to import
 
     def parse_patched(text: bytes) -> Iterator[Document]:
         return (evolve(document, template=file) for document in parse(text))
 
-    # Flux substitutes in the text that Kustomize prints, which breaks no line.
-    text = yaml.safe_dump(dict(item.data), sort_keys=False, width=float("inf"))
-    return deployed_objects(target, text.encode(), None, parse_patched)
+    # Flux substitutes in the text that Kustomize prints, so a value can bring its own quotes.
+    return deployed_objects(target, encode(item.data), None, parse_patched)
 
 
 def _undefined_variables(

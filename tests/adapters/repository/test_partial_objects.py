@@ -257,6 +257,13 @@ def test_undefined_variable_in_a_size_leaves_the_result_open(target):
     assert (result.code, name.startswith(subject)) == (3, True)
 
 
+def test_variable_can_have_quotes():
+    patch_files(for_container(args=["a\n${WORD}\n", "${WORD}"]), size("limits", "${MEM}"))
+    deploy(WORD='it\'s "a"', MEM='"512m"')
+
+    assert [item[0] for item in errors(plan())] == ["limit-below-page"]
+
+
 def test_excluded_patch_is_not_checked():
     patch_files(for_container(env=[GO_LIMIT]))
 
