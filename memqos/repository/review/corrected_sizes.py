@@ -6,6 +6,7 @@ their outputs is checked by itself, so one that leaves the mistake in place stil
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from functools import cache
@@ -22,6 +23,10 @@ from memqos.repository.state import Rendering
 from memqos.repository.targets import Target
 
 
+# Matches "patches[0].patch.[1].value" and "patches[0].patch.spec.containers[0].resources".
+_IN_INLINE_PATCH = re.compile(r"patches\w*\[\d+\](?:\.patch)?\.(?:\[\d+\]\.value|spec\..*)")
+
+
 def without_corrected_sizes(
     blocks: Sequence[ResourcesBlock], state: Rendering
 ) -> tuple[ResourcesBlock, ...]:
@@ -35,7 +40,7 @@ def without_corrected_sizes(
     results = []
     for block in blocks:
         file = state.inventory.paths.real(block.source)
-        if file in builds and _is_traceable(block, builds[file]):
+        if file in builds and _is_traceable(block):
             results.append(_as_deployed(block, outputs_of(file), builds[file]))
         else:
             results.append(block)
@@ -46,7 +51,7 @@ def _as_deployed(
     block: ResourcesBlock, outputs: Collection[Sizes], builds: Sequence[Target]
 ) -> ResourcesBlock:
     """Compare a request with its limit only if some block among the `outputs` has both."""
-    if any(item.deployment and (item.edits.patches or item.edits.components) for item in builds):
+    if any(map(_has_patches_of_deployer, builds)):
         # Unlike the base of an overlay, such a file is deployed only with its patches, so even a
         # wrong unit does not count once they replace it.
         block = block.with_only({size for output in outputs for size in block.sizes & output})
@@ -58,20 +63,27 @@ def _as_deployed(
     return evolve(block, replaced_resources=tuple(replaced))
 
 
-def _is_traceable(block: ResourcesBlock, builds: Sequence[Target]) -> bool:
-    """Return whether an output would show a block, unless a patch has replaced it."""
-    if is_kustomization_file(block.source):  # It can also have the values of a chart.
-        patches = (patch for item in builds for patch in item.patches)
-        return any(patch.includes(block.source, block.line) for patch in patches)
-    # The content of a ConfigMap is not searched again once it is rendered.
-    return not (block.owner and block.owner.kind in DATA_KINDS)
+def _is_traceable(block: ResourcesBlock) -> bool:
+    """Return whether an output would show a block, unless a patch has replaced it.
+
+    It does not show the content of a ConfigMap, or the values of an entry of ``helmCharts``.
+    """
+    if block.owner:
+        return block.owner.kind not in DATA_KINDS
+    if is_kustomization_file(block.source):
+        return _IN_INLINE_PATCH.fullmatch(block.field) is not None
+    return not block.is_in_string
+
+
+def _has_patches_of_deployer(target: Target) -> bool:
+    return bool(target.deployment and (target.edits.patches or target.edits.components))
 
 
 def _builds_by_file(state: Rendering) -> dict[str, list[Target]]:
     """Return the targets that build each file, if they show every way in which it is deployed."""
     inventory = state.inventory
     builds = defaultdict(list)
-    unknown = set(map(inventory.paths.real, inventory.named))
+    unproven = set(map(inventory.paths.real, inventory.named))
     for outcome in state.outcomes:
         source = outcome.target.source
         if not isinstance(source, Kustomization):
@@ -81,12 +93,18 @@ def _builds_by_file(state: Rendering) -> dict[str, list[Target]]:
         if outcome.manifests and has_all_objects:
             for file in files:
                 builds[file].append(outcome.target)
-            unknown |= outcome.uncertain_files
+            unproven |= outcome.uncertain_files
         else:
-            unknown |= files
+            unproven |= files
+        if not _has_patches_of_deployer(outcome.target):
+            # Its own patches are in no base. If no output has their sizes, they match nothing.
+            own = (
+                patch for (file, _), patch in source.inputs.patches.items() if file == source.file
+            )
+            unproven.update(inventory.paths.real(patch.location.file) for patch in own)
     for item in _unbuilt_roots(state):
-        unknown |= _unpatched_files(item, state)
-    return {file: targets for file, targets in builds.items() if file not in unknown}
+        unproven |= _unpatched_files(item, state)
+    return {file: targets for file, targets in builds.items() if file not in unproven}
 
 
 def _unbuilt_roots(state: Rendering) -> Iterator[Kustomization]:

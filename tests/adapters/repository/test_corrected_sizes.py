@@ -99,3 +99,30 @@ def test_mistake_in_a_config_map_of_the_base_still_fails(patches):
     write_files({"flux.yaml": to_yaml(flux_folder("prod", patches=patches))})
 
     assert [item[:2] for item in errors(plan())] == [("invalid-workload", "base/values.yaml")]
+
+
+def test_patch_that_matches_nothing_is_not_corrected():
+    target = {"kind": "Deployment", "name": "typo"}
+    patches = [{"patch": deployment("1Gi")}, {"target": target, "patch": workload("4Gi", "2Gi")}]
+    write_files(
+        {"prod/kustomization.yaml": to_yaml({"resources": ["../base"], "patches": patches})}
+    )
+
+    assert [item[:2] for item in errors(plan())] == [
+        ("invalid-workload", "prod/kustomization.yaml")
+    ]
+
+
+def test_mistake_that_a_base_patches_into_a_config_map_still_fails():
+    values = to_yaml({"resources": {"requests": {"memory": "8Gi"}, "limits": {"memory": "4Gi"}}})
+    operations = [{"op": "add", "path": "/data/values.yaml", "value": values}]
+    fields = {
+        "resources": ["web.yaml"],
+        "configMapGenerator": [{"name": "values", "literals": ["a=b"]}],
+        "patches": [{"target": {"kind": "ConfigMap"}, "patch": to_yaml(operations)}],
+    }
+    write_files({"base/kustomization.yaml": to_yaml(fields)})
+
+    assert [item[:2] for item in errors(plan())] == [
+        ("invalid-workload", "base/kustomization.yaml")
+    ]
