@@ -17,6 +17,8 @@ from memqos.errors import InputError
 from memqos.formats.api_fields import POD_SPECS, FieldValidation
 from memqos.formats.documents import Document
 from memqos.formats.fields import list_at, lookup, text_at
+from memqos.manifests.config_maps import ConfigMaps, ConfigMapUser
+from memqos.manifests.definitions import Environments
 from memqos.manifests.kinds import is_supported
 from memqos.manifests.names import is_object_name
 from memqos.manifests.object_amounts import find_blocks
@@ -55,7 +57,12 @@ class PartialObject:
 
 
 def read_partial_object(
-    document: Document, source: str, locations: Mapping[str, Location], *, checks_spelling: bool
+    document: Document,
+    source: str,
+    locations: Mapping[str, Location],
+    config_maps: ConfigMaps,
+    *,
+    checks_spelling: bool,
 ) -> PartialObject:
     """Read a document that has only the known fields. `source` is the name of its target."""
     body = document.data
@@ -64,11 +71,14 @@ def read_partial_object(
     spec_keys = _pod_spec_keys(item)
     spec, spec_path = lookup(body, *spec_keys), ".".join(("$", *spec_keys))
 
+    namespace = text_at(body, "metadata", "namespace") or "default"
+    user = ConfigMapUser(namespace, source, Environments())
+
     containers = []
     size_paths: dict[tuple[str | None, str], str] = {}
     errors: list[InputError] = []
     for path, written in iterate_containers(body):
-        container = _container(written, path)
+        container = config_maps.with_sizes(_container(written, path), written, user)
         containers.append(container)
         errors += resource_errors(written.get("resources"), f"{path}.resources")
         for size in container.runtime_sizes:
@@ -84,7 +94,7 @@ def read_partial_object(
 
     pod = Pod(
         kind=item.kind if is_supported(item.kind, group) else item.qualified_kind,
-        namespace=text_at(body, "metadata", "namespace") or "default",
+        namespace=namespace,
         name=text_at(body, "metadata", "name") if item.kind else "",
         definition=source,
         containers=tuple(containers),

@@ -26,7 +26,7 @@ from memqos.repository.kustomizations.patched_objects import (
 _EVERY_FIELD = ""
 
 
-def find_patched_objects(build: PatchedBuild, output: bytes) -> PatchedObjects:
+def find_patched_objects(build: PatchedBuild) -> PatchedObjects:
     """Return what patches state about the objects that are not in the output of a build."""
     if not build.top.lacks_objects(build.lacking_charts):
         return PatchedObjects()
@@ -34,7 +34,7 @@ def find_patched_objects(build: PatchedBuild, output: bytes) -> PatchedObjects:
         directory: Transformations(list(_patches_of(item)), list(_overwritten_by(item)))
         for directory, item in build.top.family().items()
     }
-    return build.missing_objects(steps, output)
+    return build.missing_objects(steps)
 
 
 def _patches_of(item: Kustomization) -> Iterator[WrittenPatch]:

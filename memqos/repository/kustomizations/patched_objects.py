@@ -7,16 +7,19 @@ components and patches in the order of Kustomize, and decides which object each 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Any, NamedTuple
 
-from attrs import Factory, define, frozen
+from attrs import Factory, define, field, frozen
 
 from memqos.formats.api_fields import POD_SPECS
 from memqos.formats.documents import iterate_output
 from memqos.formats.fields import lookup, strings_in, text_at
+from memqos.manifests.config_maps import config_map_references
 from memqos.manifests.names import is_object_name
+from memqos.manifests.objects import iterate_containers
 from memqos.manifests.tracing.patches import Patch, is_supported_pattern, selects
 from memqos.reporting.findings import Location
 from memqos.repository.kustomizations.fields import has_helm_charts, is_component, key_in
@@ -27,6 +30,8 @@ from memqos.repository.kustomizations.output import split_objects
 
 #: The location of a patch that a deployer has added to a kustomization.
 OF_DEPLOYER = Location("")
+# The end of a generated name, such as "runtime-7ht6th2cg6".
+_HASH = re.compile("-[a-z0-9]{10}$")
 
 
 class Transformations(NamedTuple):
@@ -117,20 +122,25 @@ class PatchedBuild:
     Attributes:
         top: The kustomization that was built.
         lacking_charts: The opened paths of the kustomizations with a chart that is missing.
+        output: What Kustomize has printed.
     """
 
     top: Kustomization
     lacking_charts: set[str]
+    output: bytes
+    _objects_by_kind: dict[str, list[object]] = field(factory=dict, init=False)
 
-    def missing_objects(
-        self, steps: Mapping[str, Transformations], output: bytes
-    ) -> PatchedObjects:
-        """Return what the `output` lacks, given the `steps` of each kustomization by directory."""
+    def missing_objects(self, steps: Mapping[str, Transformations]) -> PatchedObjects:
+        """Return what the output lacks, given the `steps` of each kustomization by directory."""
         objects, uncertain = [], []
         for item in self._build(self.top, [], steps):
-            uncertain += item.fields.uncertain_patches
             data = item.fields.as_data()
-            if _may_have_size(item.kind, data) and not self._is_built(item, data, output):
+            has_size = _may_have_size(item.kind, data)
+            if (has_size or item.fields.uncertain_patches) and item.names and self._is_local(item):
+                continue  # The output shows what its patches do.
+            uncertain += item.fields.uncertain_patches
+            if has_size and (item.names or not self._has_local_example(item, data)):
+                self._rename_config_maps(data)
                 objects.append(PatchedObject(_with_identity(data, item), item.fields.lines()))
         return PatchedObjects(objects, uncertain)
 
@@ -212,19 +222,44 @@ class PatchedBuild:
             return self._stem(selector.name) in map(self._stem, item.names)
         return True
 
-    def _is_built(self, item: _Selected, data: object, output: bytes) -> bool:
-        """Return whether the output has the object, and so shows what its patches do."""
+    def _is_local(self, item: _Selected) -> bool:
+        """Return whether the output has the object that some patches name."""
         stems = set(map(self._stem, item.names))
         # A base can have moved a local object out of the namespace that its patch names.
         namespaces = {"", *item.namespaces, *self._settings("namespace")}
-        for built in _objects_of_kind(item.kind, output):
+        for built in self._built_objects(item.kind):
             name, namespace = (text_at(built, "metadata", key) for key in ("name", "namespace"))
-            if not item.names:
-                if _is_part_of(lookup(data, "spec"), lookup(built, "spec")):
-                    return True
-            elif self._stem(name) in stems and (namespace in namespaces or not item.namespaces):
+            if self._stem(name) in stems and (namespace in namespaces or not item.namespaces):
                 return True
         return False
+
+    def _has_local_example(self, item: _Selected, data: Mapping[str, object]) -> bool:
+        """Return whether an object in the output has all that a whole selection has got."""
+        specs = (lookup(built, "spec") for built in self._built_objects(item.kind))
+        return any(_is_part_of(data.get("spec"), spec) for spec in specs)
+
+    def _rename_config_maps(self, data: Mapping[str, object]) -> None:
+        """Refer to the local ConfigMaps by their names in the output, as Kustomize would."""
+        for _, container in iterate_containers(data):
+            for reference in config_map_references(container):
+                stem = self._stem(str(reference["name"]))
+                built = (
+                    text_at(item, "metadata", "name") for item in self._built_objects("ConfigMap")
+                )
+                names = [
+                    name for name in built if stem in map(self._stem, (name, _HASH.sub("", name)))
+                ]
+                if len(names) == 1:
+                    reference["name"] = names[0]
+
+    def _built_objects(self, kind: str) -> list[object]:
+        """Parse those objects in the output. An empty kind stands for any."""
+        if kind not in self._objects_by_kind:
+            line = f"\nkind: {kind}\n".encode() if kind else b""
+            texts = [text for text in split_objects(self.output) if line in b"\n" + text]
+            documents = iterate_output(b"---\n".join(texts), "kustomize", allow_repeated_keys=True)
+            self._objects_by_kind[kind] = [document.data for document in documents]
+        return self._objects_by_kind[kind]
 
     def _stem(self, name: str) -> str:
         """Remove every prefix and suffix that the build can have added to a name."""
@@ -289,15 +324,6 @@ def _with_identity(data: Mapping[str, Any], item: _Selected) -> dict[str, Any]:
     metadata["name"] = item.names[0] if item.names else ""
     metadata["namespace"] = item.namespaces[-1] if item.namespaces else ""
     return {**data, "apiVersion": item.api_version, "kind": item.kind, "metadata": metadata}
-
-
-def _objects_of_kind(kind: str, output: bytes) -> Iterator[object]:
-    """Parse those objects in the output of Kustomize. An empty kind stands for any."""
-    line = f"\nkind: {kind}\n".encode() if kind else b""
-    for text in split_objects(output):
-        if line in b"\n" + text:
-            documents = iterate_output(text, "kustomize", allow_repeated_keys=True)
-            yield from (document.data for document in documents)
 
 
 def _is_part_of(part: object, whole: object) -> bool:

@@ -9,6 +9,7 @@ from attrs import evolve
 
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.documents import Document
+from memqos.manifests.config_maps import ConfigMaps
 from memqos.manifests.partial_objects import PartialObject, read_partial_object
 from memqos.reporting.findings import Location
 from memqos.repository.files.errors import Cause
@@ -38,7 +39,11 @@ class MissingObjects(NamedTuple):
 
 
 def read_missing_objects(
-    target: Target, patched: PatchedObjects, parse: _Parse, inventory: Inventory
+    target: Target,
+    patched: PatchedObjects,
+    parse: _Parse,
+    config_maps: ConfigMaps,
+    inventory: Inventory,
 ) -> MissingObjects:
     """Substitute the variables in some objects, and read their sizes."""
     uncertain = (_locate(PatchLine(patch, 0), target) for patch in patched.uncertain_patches)
@@ -56,7 +61,7 @@ def read_missing_objects(
             result.problems.extend(_undefined_variables(deployed, item, target))
             if document := deployed.checked:
                 partial = read_partial_object(
-                    document, target.name, locations, checks_spelling=checks_spelling
+                    document, target.name, locations, config_maps, checks_spelling=checks_spelling
                 )
                 result.objects.append(partial)
     return result

@@ -11,6 +11,7 @@ import yaml
 from memqos.adapters.repository.kustomize_loader import KustomizationLoader
 from memqos.adapters.repository.transformations import find_patched_objects
 from memqos.repository.kustomizations.patched_objects import PatchedBuild
+from tests.support.commands.program import memqos
 from tests.support.repository.gitops import flux_folder, to_yaml
 from tests.support.repository.repositories import (
     deployment,
@@ -264,6 +265,24 @@ def test_variable_can_have_quotes():
     assert [item[0] for item in errors(plan())] == ["limit-below-page"]
 
 
+def test_heap_in_a_generated_config_map_is_checked():
+    generator = [{"name": "runtime", "literals": ["GOMEMLIMIT=900Mi"]}]
+    patch = for_container(envFrom=[{"configMapRef": {"name": "runtime"}}])
+    patch_files(patch, configMapGenerator=generator, namespace="shop", namePrefix="prod-")
+
+    assert [item[:2] for item in errors(plan())] == [("runtime-rejects-size", "app/0.yaml")]
+
+
+def test_baseline_accepts_a_mistake_until_it_is_corrected():
+    patch_files(for_container(env=[GO_LIMIT]))
+    memqos("plan-cgroups", ".", "--write-baseline", "baseline.json")
+    assert plan("--baseline", "baseline.json").code == 0
+
+    patch_files(size("limits", "1Gi"))
+    memqos("plan-cgroups", ".", "--write-baseline", "baseline.json")
+    assert json.loads(Path("baseline.json").read_text())["findings"] == []
+
+
 def test_excluded_patch_is_not_checked():
     patch_files(for_container(env=[GO_LIMIT]))
 
@@ -382,7 +401,7 @@ def test_every_field_of_a_partial_object_is_in_the_output_of_kustomize(seed, wor
     lowest.write_text(lowest.read_text().replace("../base", URL))
     top = KustomizationLoader(str(work_tree)).load("layer-2")
 
-    found = find_patched_objects(PatchedBuild(top, set()), b"")
+    found = find_patched_objects(PatchedBuild(top, set(), b""))
 
     assert found.objects or found.uncertain_patches
     for item in found.objects:
