@@ -7,7 +7,6 @@ take several patches or operations, and those that need the schema or the contai
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterable, Iterator
 
 from attrs import evolve
@@ -69,13 +68,22 @@ def _findings_about(item: PartialObject, plan: Plan) -> Iterator[Finding]:
 
 
 def _field_findings(item: PartialObject, plan: Plan) -> list[Finding]:
-    """Return one finding for each field that is unknown or invalid, or has a wrong unit."""
-    of_workload = list(invalid_field_findings(item.workload))
-    # The schema says best what is wrong with a key, and a block what is wrong with a quantity.
-    findings = [each for each in of_workload if each.rule is UNKNOWN_RESOURCES_FIELD]
-    for finding in (*_block_findings(item, plan), *of_workload):
-        if not any(_is_about_same_field(finding, earlier) for earlier in findings):
+    """Return one finding for each mistake in a field. A block words it as its source file does."""
+    findings = list(_block_findings(item, plan))
+    invalid = {each.evidence["field"] for each in findings if each.rule in _FIELD_RULES}
+    misspelled = [block.field for block in item.workload.amounts if block.wrong_keys]
+    for finding in invalid_field_findings(item.workload):
+        field = finding.evidence["field"]
+        if field in invalid:
+            continue
+        invalid.add(field)
+        if finding.rule is not UNKNOWN_RESOURCES_FIELD:
             findings.append(finding)
+            continue
+        # The schema names each key of a mapping that is indented wrongly, which is one mistake.
+        parent = field.rpartition(".")[0]
+        if not any(path == parent or f"{path}.".startswith(f"{field}.") for path in misspelled):
+            findings.append(evolve(finding, cause=(item.workload.pod.path, parent)))
     return findings
 
 
@@ -137,26 +145,11 @@ def _is_same_mistake(finding: Finding, other: Finding) -> bool:
     here, there = finding.location, other.location
     if not (here and there and here.file == there.file and _is_similar_rule(finding, other)):
         return False
-    if here.line == there.line:
-        return True
-    if other.about.has_api_group:  # The line of a deployer's patch is only an estimate.
-        actual = finding.evidence.get("actual")
-        return actual is not None and actual == other.evidence.get("actual")
-    # For a misplaced block, the schema names its first key, and the source file one below that.
-    is_misplaced = finding.rule is other.rule is UNKNOWN_RESOURCES_FIELD
-    is_same_object = other.about.name == finding.about.name
-    return is_misplaced and is_same_object and _field_of(other).startswith(_field_of(finding))
-
-
-def _is_about_same_field(finding: Finding, earlier: Finding) -> bool:
-    is_inside = f"{finding.evidence['field']}.".startswith(f"{earlier.evidence['field']}.")
-    return is_inside and _is_similar_rule(finding, earlier)
+    # The line of a deployer's patch is only an estimate.
+    actual = finding.evidence.get("actual")
+    is_in_deployer = other.about.has_api_group and actual is not None
+    return here.line == there.line or (is_in_deployer and actual == other.evidence.get("actual"))
 
 
 def _is_similar_rule(one: Finding, other: Finding) -> bool:
     return one.rule is other.rule or (one.rule in _FIELD_RULES and other.rule in _FIELD_RULES)
-
-
-def _field_of(finding: Finding) -> str:
-    """Return its field without indexes, which differ between a patch and its object."""
-    return re.sub(r"\[\d+\]", "", finding.evidence.get("field", ""))

@@ -283,6 +283,19 @@ def test_baseline_accepts_a_mistake_until_it_is_corrected():
     assert json.loads(Path("baseline.json").read_text())["findings"] == []
 
 
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"limits": {"memory": "1Gi"}, "requests": {"memory": "1Gi"}},
+        {"resources": {"requests": None, "memory": "1Gi", "cpu": 1}},
+    ],
+)
+def test_wrong_indentation_keeps_the_one_finding_of_its_file(fields):
+    patch_files(for_container(**fields))
+
+    assert [pod for pod, _ in subjects(plan())] == ["Deployment/default/search"]
+
+
 def test_excluded_patch_is_not_checked():
     patch_files(for_container(env=[GO_LIMIT]))
 
