@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from math import isclose
 from typing import NamedTuple
 
 from attrs import evolve
@@ -28,14 +29,21 @@ from memqos.manifests.admission import default_requests
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.advice import while_drained
+from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.pod_checks import fits_node
-from memqos.memory_qos.plan.values import node_after_change, plan_files
+from memqos.memory_qos.plan.values import node_after_change, node_allocatable, plan_files
 from memqos.reporting.advice import Advice, Step, fix
-from memqos.reporting.findings import Finding
+from memqos.reporting.findings import Finding, Note
 from memqos.reporting.report import Report
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
+
+
+#: The `Note.cause` of a doubt about whether the pods still fit.
+UNEXPLAINED_RESERVATION = "a Node shows a reservation that the current configuration lacks"
+# Machines of one type differ slightly in their capacity. This margin is not a measured one.
+_SAME_SIZE_TOLERANCE = 0.05
 
 
 class Room(NamedTuple):
@@ -53,6 +61,7 @@ class _Shortage(NamedTuple):
     allocatable: int
     is_new: bool  # whether the pods fit until kubelet gets the planned configuration
     remains_after_drain: bool
+    is_in_other_pool: bool = False
 
 
 def check_room(
@@ -74,19 +83,74 @@ def check_room(
     if not plan.has_values:
         return plan
     others = {node.name: node for node in other_nodes}
+    present = current or plan
+    other_pools = _nodes_of_other_pools([present.node, *other_nodes], present.config)
     shortages = []
+    doubts: list[Note] = []
     for name, node_pods in _bound_pods(pods).items():
         if name in others:
-            room = _room_on_other_node(others[name], plan, current)
+            node, room = others[name], _room_on_other_node(others[name], plan, current)
         elif plan.node.name in (None, name):  # An unnamed node stands for every node.
-            room = room_of(plan, current)
+            node, room = present.node, room_of(plan, current)
         else:
             continue
-        if shortage := _find_shortage(name, node_pods, room, plan, is_change=current is not None):
-            shortages.append(shortage)
-    if not shortages:
+        shortage = _find_shortage(name, node_pods, room, plan, is_change=current is not None)
+        if shortage:
+            shortages.append(shortage._replace(is_in_other_pool=name in other_pools))
+        elif name not in other_pools:
+            doubts += _unexplained_reservation(name, node, room, _total_request(node_pods, plan))
+    if not shortages and not doubts:
         return plan
-    return evolve(plan, report=Report(findings=_findings(shortages)) + plan.report)
+    # One node is enough to show the doubt, because the same input settles it for all.
+    report = Report(findings=_findings(shortages), unchecked=doubts[:1])
+    return evolve(plan, report=report + plan.report)
+
+
+def _nodes_of_other_pools(nodes: Sequence[NodeFacts], config: MemoryQOSConfig) -> set[str | None]:
+    """Name the nodes that a configuration is probably not meant for.
+
+    Their Node shows other settings, while the configuration is in effect on nodes of another size.
+    With the same size, a node is more probably waiting for its turn in a rollout.
+    """
+    configured_sizes, differing_sizes = set(), {}
+    for node in nodes:
+        allocatable = node_allocatable(config, node)
+        if not node.capacity_bytes or node.allocatable_bytes is None or allocatable.is_estimate:
+            continue
+        if node.allocatable_bytes == allocatable.status:
+            configured_sizes.add(node.capacity_bytes)
+        else:
+            differing_sizes[node.name] = node.capacity_bytes
+    if not configured_sizes:
+        return set()
+    return {
+        name
+        for name, size in differing_sizes.items()
+        if not any(
+            isclose(size, other, rel_tol=_SAME_SIZE_TOLERANCE) for other in configured_sizes
+        )
+    }
+
+
+def _unexplained_reservation(
+    name: str, node: NodeFacts, room: Room, requested: int
+) -> Iterator[Note]:
+    """Yield a doubt if the pods fit only without a reservation that the Node alone shows."""
+    reported = node.allocatable_bytes
+    if reported is None or room.before is None or room.after is None:
+        return
+    if reported == room.after:  # The node has the change already.
+        return
+    lost_bytes = room.before - room.after
+    if reported - lost_bytes < requested <= reported < room.before:
+        actual, expected = format_compared(reported, room.before)
+        yield Note(
+            f"node {name} reports {actual} allocatable, but the current configuration gives "
+            f"{expected}. If a flag or another file reserves the rest, its running pods will no "
+            "longer fit after the change. Use the node's configz as the current configuration, "
+            "and an edited copy as the proposed one",
+            cause=UNEXPLAINED_RESERVATION,
+        )
 
 
 def _bound_pods(pods: Iterable[Pod]) -> dict[str, list[Pod]]:
@@ -177,19 +241,22 @@ def _survives_drain(pod: Pod) -> bool:
 
 
 def _findings(shortages: Sequence[_Shortage]) -> Iterator[Finding]:
-    """Yield one error for the new shortages, and one warning for those that exist already."""
+    """Yield one error for the new shortages, and one warning for each kind of the others."""
     worst_first = sorted(
         shortages,
         key=lambda item: (item.remains_after_drain, item.requested - item.allocatable),
         reverse=True,
     )
-    if new := [item for item in worst_first if item.is_new]:
-        yield _finding(*new)
-    if existing := [item for item in worst_first if not item.is_new]:
-        yield _finding(*existing)
+    in_pool = [item for item in worst_first if not item.is_in_other_pool]
+    if new := [item for item in in_pool if item.is_new]:
+        yield _finding(Severity.ERROR, *new)
+    if existing := [item for item in in_pool if not item.is_new]:
+        yield _finding(Severity.WARNING, *existing)
+    if elsewhere := [item for item in worst_first if item.is_in_other_pool]:
+        yield _finding(Severity.WARNING, *elsewhere)
 
 
-def _finding(worst: _Shortage, *others: _Shortage) -> Finding:
+def _finding(severity: Severity, worst: _Shortage, *others: _Shortage) -> Finding:
     requested, allocatable = format_compared(worst.requested, worst.allocatable)
     message = (
         f"The pods on node {worst.node} request {requested}, but this configuration leaves only "
@@ -200,7 +267,7 @@ def _finding(worst: _Shortage, *others: _Shortage) -> Finding:
         message += f" This also occurs on {format_names([item.node for item in others])}."
     return Finding(
         rule=rules.RUNNING_PODS_DO_NOT_FIT,
-        severity=Severity.ERROR if worst.is_new else Severity.WARNING,
+        severity=severity,
         message=message,
         evidence={
             "node": worst.node,
@@ -212,6 +279,12 @@ def _finding(worst: _Shortage, *others: _Shortage) -> Finding:
 
 
 def _advice(shortage: _Shortage) -> Advice:
+    if shortage.is_in_other_pool:
+        return fix(
+            "Check each node pool with its own configuration. That node has another size and "
+            "other settings, so it is probably in another pool. If it will get this "
+            "configuration too, drain it first, or leave more memory allocatable."
+        )
     if shortage.remains_after_drain:
         return fix(
             "Leave more memory allocatable, or use a larger node. A drain is not enough, because "

@@ -215,3 +215,35 @@ def test_drain_is_not_advised_while_a_container_would_stall() -> None:
     ((_, finding),) = status_findings(reserving("1Gi"), proposal, usage)
 
     assert (finding.severity, finding.advice.steps) == ("error", ())
+
+
+@pytest.mark.parametrize("proposed", [None, reserving("4Gi")], ids=["alone", "preview"])
+@pytest.mark.parametrize(("capacity", "severity"), [(64, "warning"), (16, "error")])
+def test_node_of_another_pool_only_warns_but_the_rest_of_a_rollout_fails(
+    capacity: int, severity: str, proposed: Any
+) -> None:
+    configured = node("b", f"{capacity}Gi", f"{(capacity - 3) * 1024 - 100}Mi")
+    pods = [running("db", "12Gi" if proposed else "14Gi"), running("web", "1Gi", on="b")]
+
+    plan = preview(reserving("3Gi"), proposed, configured, node(allocatable="15Gi"), *pods)
+
+    (finding,) = shortages(plan)
+    assert finding.severity == severity
+    assert ("another pool" in finding.advice.explanation) == (severity == "warning")
+
+
+@pytest.mark.parametrize(
+    ("reported", "requested", "status"),
+    [
+        ("13Gi", "12Gi", "UNKNOWN"),
+        ("13Gi", "11Gi", "OK"),
+        ("15260Mi", "12Gi", "OK"),  # The current configuration explains this size.
+        ("13212Mi", "12Gi", "OK"),  # The proposed one does.
+    ],
+)
+def test_reservation_that_only_the_node_shows_is_a_doubt_if_it_decides(
+    reported: str, requested: str, status: str
+) -> None:
+    objects = (node(allocatable=reported), running("db", requested))
+
+    assert preview(reserving("1Gi"), reserving("3Gi"), *objects).report.status() == status
