@@ -17,13 +17,20 @@ from attrs import frozen
 
 from memqos.base.wording import nearest
 from memqos.errors import EncryptedError, InputError
-from memqos.formats.fields import is_ciphertext, is_field_name, lookup, without_sops_metadata
+from memqos.formats.fields import (
+    is_ciphertext,
+    is_field_name,
+    lookup,
+    strings_in,
+    without_sops_metadata,
+)
 from memqos.formats.talos import active_resources, installer_tag, is_deleted, is_machine_resource
-from memqos.kubelet.talos_resources import PARTITION_KIND, WORKLOAD_KIND
 from memqos.oom.config_fields import EXPRESSIONS, KIND, POLICY_FIELDS
 from memqos.oom.config_text import (
     OOM_KEYWORD,
+    RESOURCE_KINDS,
     SkippedDocument,
+    kinds_in,
     parse_leniently,
     parse_strictly,
     reject_placeholders,
@@ -83,7 +90,7 @@ def load_source(source: _Source) -> TalosFile:
         versions=_stated_versions(documents, skipped),
         notes=tuple(map(_skipped_note, skipped)),
         is_complete=any(map(_is_complete_machine_config, documents)),
-        kubelet_parts=_kubelet_parts(documents),
+        kubelet_parts=_kubelet_parts(documents, skipped),
     )
 
 
@@ -105,7 +112,7 @@ def search_file(content: bytes) -> TalosFile:
         configs=tuple(configs),
         versions=_stated_versions(documents, skipped),
         is_complete=any(map(_is_complete_machine_config, documents)),
-        kubelet_parts=_kubelet_parts(documents),
+        kubelet_parts=_kubelet_parts(documents, skipped),
     )
 
 
@@ -180,12 +187,20 @@ def _has_policy(document: Mapping[str, Any]) -> bool:
     return any(name in document for name in POLICY_FIELDS)
 
 
-def _kubelet_parts(documents: Sequence[object]) -> tuple[str, ...]:
-    """Name the parts that the checks of kubelet read."""
-    parts = []
-    for document in _with_node_documents(documents):
+def _kubelet_parts(
+    documents: Sequence[object], skipped: Sequence[SkippedDocument] = ()
+) -> tuple[str, ...]:
+    """Name the parts that the checks of kubelet read, also in templates and embedded patches."""
+    candidates = _with_node_documents(documents)
+    texts = [document.text for document in skipped]
+    for owner in filter(_may_hold_patches, documents):
+        if not _is_in_talos_format(owner):
+            candidates += _search_patches(owner, in_patch=isinstance(owner, list))
+            texts += strings_in(owner)
+    parts = [kind for text in texts for kind in kinds_in(text) if kind in RESOURCE_KINDS]
+    for document in candidates:
         kind, kubelet = lookup(document, "kind"), lookup(document, "machine", "kubelet")
-        if kind in (WORKLOAD_KIND, PARTITION_KIND) and not is_deleted(document):
+        if kind in RESOURCE_KINDS and not is_deleted(document):
             parts.append(str(kind))
         elif kind == "KubeletConfig" and _sets_any(document, "config", "extraArgs"):
             parts.append("KubeletConfig")

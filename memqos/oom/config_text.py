@@ -13,12 +13,19 @@ from typing import Any, NamedTuple
 
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
+from memqos.kubelet.talos_resources import PARTITION_KIND, WORKLOAD_KIND
 from memqos.oom.config_fields import EXPRESSIONS, KIND, POLICY_FIELDS
 
 
 _FORMAT_HINT = "pass the output of 'talosctl get machineconfig -o yaml'"
 #: A sign that unparsed text is about the OOM handler, such as `kind: OOMConfig`.
 OOM_KEYWORD = re.compile("oom_?config|triggerExpression|cgroupRanking", re.IGNORECASE)
+#: The documents that divide a node's resources.
+RESOURCE_KINDS = (WORKLOAD_KIND, PARTITION_KIND)
+#: The documents that concern memory, apart from kubelet's own settings.
+TALOS_KINDS = (KIND, *RESOURCE_KINDS)
+# `kind: OOMConfig`, at any indentation.
+_KIND_LINE = re.compile(rf"""^[ -]*kind: *["']?({"|".join(TALOS_KINDS)})\b""", re.MULTILINE)
 # The position before a `---` line.
 _DOCUMENT_START = re.compile(rb"^(?=---(?:\s|$))", re.MULTILINE)
 _TEMPLATE_SYNTAX = re.compile(r"\{[{%]")  # `{{` or `{%`
@@ -74,6 +81,11 @@ def parse_strictly(text: str | bytes) -> list[object]:
     """Return all YAML or JSON documents as plain data, or raise InputError."""
     documents = parse_documents(_to_bytes(text), "", raw_keys=EXPRESSIONS, hint=_FORMAT_HINT)
     return [document.data for document in documents]
+
+
+def kinds_in(text: str) -> list[str]:
+    """Return the `TALOS_KINDS` in text that need not be valid YAML."""
+    return _KIND_LINE.findall(text)
 
 
 def reject_placeholders(configs: Sequence[Mapping[str, Any]]) -> None:

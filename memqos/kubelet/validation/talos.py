@@ -47,6 +47,12 @@ PROTECTED_FIELDS: Final = (
 _AFTER_KNOWN_KUBELETS: Final = NEWEST_KUBELET + 1
 #: Names the OOMConfig that is beside kubelet's settings.
 UNREAD_OOM_CONFIG: Final = SkippedCheck("oom-config", MissingInput.OOM_CONFIG_CHECK)
+#: For a preview that uses the sizes in the resource documents, but not Talos' rules for them.
+UNVALIDATED_RESOURCES: Final = SkippedCheck(
+    "talos-kubelet",
+    MissingInput.KUBELET_CHECK,
+    phrase="whether Talos accepts the WorkloadResourceConfig or CPUPartitionConfig",
+)
 _CONSEQUENCE: Final = "kubelet will not start after the next boot"
 
 

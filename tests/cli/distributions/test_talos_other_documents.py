@@ -1,5 +1,6 @@
 """Each command checks the Talos documents in its input, or names them as not checked."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -50,14 +51,38 @@ def skipped(result: CommandResult) -> set[str]:
         ("check-oom-config", "oom.yaml", "--config-patch"),
         ("list-killable", "pod.yaml", "--config"),
         ("replay-oom", EXAMPLES / "recordings/calm.jsonl.gz", "--config"),
+        ("select-victim", "--root", EXAMPLES / "memory-qos.tar.gz", "--config"),
     ],
-    ids=["check", "patch", "list", "replay"],
+    ids=["check", "patch", "list", "replay", "select"],
 )
 def test_oom_command_names_the_settings_for_kubelet(command: tuple[str, ...], other: str) -> None:
     write("oom.yaml", OOM)
     result = memqos(*command, write("patch.yaml", OOM, other))
     assert result.code == 0
     assert "validate-checkpoint" in result.out.partition("Not checked:")[2]
+
+
+def test_watch_names_the_settings_for_kubelet() -> None:
+    config = write("patch.yaml", OOM, RESOURCES)
+    result = memqos("watch-oom", "--root", ".", "--config", config, "--once")
+    assert "Not checked: the WorkloadResourceConfig" in result.err
+
+
+@pytest.mark.parametrize("command", [("check-oom-config", "a.yaml"), ("plan-cgroups", ".")])
+@pytest.mark.parametrize(
+    "text",
+    [
+        json.dumps({"patches": [OOM, RESOURCES]}),
+        json.dumps({"patches": [OOM, {"inline": {"kind": "WorkloadResourceConfig"}}]}),
+        f"{OOM}---\n{RESOURCES}{{% endif %}}\n",
+    ],
+    ids=["talhelper", "Omni", "template"],
+)
+def test_embedded_or_templated_resource_document_is_named(
+    text: str, command: tuple[str, ...]
+) -> None:
+    write("a.yaml", text)
+    assert "talos-kubelet" in skipped(memqos(*command, "-o", "json"))
 
 
 def test_command_that_check_oom_config_names_finds_the_mistake() -> None:
