@@ -19,7 +19,7 @@ from memqos.manifests.combinations import combinations
 from memqos.manifests.definitions import Environments, nearest_to
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.pod import LimitRangeItem, Pod
-from memqos.manifests.pod_counts import UNKNOWN_COUNT
+from memqos.manifests.pod_counts import UNKNOWN_COUNT, DefaultCount
 from memqos.manifests.policies import Policy
 from memqos.manifests.resolve import Admitted
 from memqos.manifests.workload import Workload
@@ -35,18 +35,28 @@ class Claim(NamedTuple):
     likely: Pod  # with the defaults of the other targets' LimitRanges too
     minimums: Mapping[str, int]  # the minReplicas of the autoscalers that name it, by source
 
-    def number(self, sources: Container[str]) -> int:
+    def certain_number(self, sources: Container[str]) -> int:
         """Return how many pods run at least, if it is deployed with the given sources."""
+        counts = (count for count in self._counts(sources) if not isinstance(count, DefaultCount))
+        return max(counts, default=0)
+
+    def likely_number(self, sources: Container[str]) -> int:
+        """Like `certain_number`, but assume that each variable keeps its default."""
+        return max(self._counts(sources), default=0)
+
+    def _counts(self, sources: Container[str]) -> Iterator[int]:
         own, replicas = self.workload.source, self.workload.replicas
         if replicas == 0:
-            return 0  # An autoscaler leaves such a workload alone.
-        stated = 0 if replicas is UNKNOWN_COUNT else replicas
+            return  # An autoscaler leaves such a workload alone.
+        if replicas is not UNKNOWN_COUNT:
+            yield replicas
         minimums = {
             source: minimum
             for source, minimum in self.minimums.items()
             if source == own or source in sources
         }
-        return max(stated, nearest_to(own, minimums)) if minimums else stated
+        if minimums:
+            yield nearest_to(own, minimums)
 
 
 class Layout:

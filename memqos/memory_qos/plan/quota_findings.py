@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from memqos.base.wording import format_names, join_words, sentence
 from memqos.manifests.admission import QUOTA, excesses
+from memqos.manifests.pod_counts import DefaultCount
 from memqos.manifests.policies import Policy
 from memqos.manifests.quota_totals import Replicas, largest_of, total_of
 from memqos.manifests.resource_lists import ResourceList
@@ -67,6 +68,8 @@ def _totals(quota: Policy, pods: Sequence[Replicas]) -> str:
     text = _excesses(quota, f"the total for all replicas of {names}", total_of(pods))
     if scaled := [each.workload.pod.name for each in pods if each.number > each.workload.replicas]:
         text += f" That counts the autoscaler's minReplicas for {format_names(scaled)}."
+    if preset := [each.workload.pod.name for each in pods if type(each.number) is DefaultCount]:
+        text += f" That assumes that no variable changes the replicas of {format_names(preset)}."
     if by_default := [each.workload.pod.name for each in pods if not quota.selects(each.workload)]:
         text += f" That assumes the default PriorityClass for {format_names(by_default)}."
     return text

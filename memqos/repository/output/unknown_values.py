@@ -22,7 +22,7 @@ from memqos.manifests.launches import OPTION_FIELDS
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.names import PLACEHOLDER
 from memqos.manifests.objects import iterate_containers
-from memqos.manifests.pod_counts import AUTOSCALER, UNKNOWN_COUNT
+from memqos.manifests.pod_counts import AUTOSCALER, DefaultCount
 from memqos.repository.charts.chart import Chart
 from memqos.repository.charts.contents import Contents
 from memqos.repository.charts.keys import deciding_values
@@ -95,20 +95,21 @@ def deployed_objects(
         if is_switched_on or (is_open and has_unknown_memory(document.data)):
             yield DeployedObject(document, None, [_unknown_size(target)])
         else:
-            checked = _without_default_count(document, target.default_numbers)
+            checked = _with_default_count(document, target.default_numbers)
             yield DeployedObject(document, checked)
 
 
-def _without_default_count(document: Document, defaults: Container[str]) -> Document:
-    """Take a number of pods for unknown if it may be the default in ``${REPLICAS:=6}``.
+def _with_default_count(document: Document, defaults: Container[str]) -> Document:
+    """Mark a number of pods that equals one of the `defaults` as a `DefaultCount`.
 
-    The cluster can set another number. A chart still gets the default, because its schema or its
-    templates can reject a placeholder.
+    A chart gets a variable's default, because its schema or its templates can reject a
+    placeholder. Its output does not show whether an equal number came from that variable.
     """
     for key in _COUNTS:
         count = lookup(document.data, "spec", key)
         if type(count) is int and str(count) in defaults:
-            return evolve(document, data=with_value(document.data, ("spec", key), UNKNOWN_COUNT))
+            data = with_value(document.data, ("spec", key), DefaultCount(count))
+            return evolve(document, data=data)
     return document
 
 
@@ -133,7 +134,7 @@ def _substituted_objects(
             data = with_value(data, ("metadata", "namespace"), namespace)
         checked = as_installed(evolve(document, data=data), "")
         counts = [lookup(document.data, "spec", key) for key in _COUNTS]
-        checked = _without_default_count(checked, default_numbers(counts))
+        checked = _with_default_count(checked, default_numbers(counts))
         sizes = with_places(result.sizes, checked)
         subject = Identity.of_object(item)._replace(replaces=item.file)
         problems = [

@@ -242,17 +242,18 @@ def test_replicas_that_a_generator_fills_in_cause_no_error(replicas, path):
     ("count", "post_build", "expected"),
     [
         ("${PODS}", FROM_SECRET, FITS),
-        ("${PODS:=6}", FROM_SECRET, FITS),
+        ("${PODS:=2}", FROM_SECRET, FITS),
+        ("${PODS:=6}", FROM_SECRET, WEB_IS_OPEN),
         ("${PODS:=6}", {"substitute": {"OTHER": "a"}}, WEB_FAILS),
         ("${PODS:=0}", {"substitute": {"PODS": "6"}}, WEB_FAILS),
     ],
 )
 @pytest.mark.parametrize("place", ["workload", "autoscaler", "values", "valuesFrom"])
-def test_variable_counts_only_if_the_repository_decides_it(place, count, post_build, expected):
+def test_variable_causes_an_error_only_if_the_repository_decides_it(place, count, post_build, expected):
     values = {"replicas": count, **limit("1Gi")}
     chart = {"templates/quota.yaml": to_yaml(quota())}
     objects = {
-        "workload": [quota(), workload("web", count), workload("api", 3)],
+        "workload": [quota(), workload("web", count), workload("api")],
         "autoscaler": [quota(), workload("web"), autoscaler(count)],
         "values": [helm_release(values=values)],
         "valuesFrom": [
@@ -266,6 +267,16 @@ def test_variable_counts_only_if_the_repository_decides_it(place, count, post_bu
     write({"cluster.yaml": [flux_folder("shop", postBuild=post_build)]})
 
     assert outcome() == expected
+
+
+def test_replicas_still_count_if_another_variable_has_the_same_default():
+    chart = {"templates/quota.yaml": to_yaml(quota())}
+    write_files(chart_at("charts/shop") | chart_at("charts/shop", chart))
+    values = {"replicas": 4, "logLevel": "${LEVEL:=4}", **limit("1Gi")}
+    kustomize("shop", helm_release(values=values))
+    write({"cluster.yaml": [flux_folder("shop", postBuild=FROM_SECRET)]})
+
+    assert outcome() == WEB_IS_OPEN
 
 
 @pytest.mark.parametrize(
