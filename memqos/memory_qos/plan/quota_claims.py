@@ -8,7 +8,7 @@ A *source* is a plain file, or the name of a target that was rendered.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Container, Iterator, Mapping
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 from functools import cache
 from typing import NamedTuple
 
@@ -81,8 +81,12 @@ class Layout:
             yield [quota.source]
             return
         deployed = [source for source in sources if source not in self._undeployed]
-        for cluster in quota.clusters or [sources]:
-            by_folder = {_as_folder(source): source for source in deployed if source in cluster}
+        clusters: Iterable[list[str]] = [deployed]
+        if quota.clusters:
+            clusters = quota.clusters.by_cluster(quota.source, deployed)
+        # Most clusters get the same sources.
+        for cluster in dict.fromkeys(map(tuple, clusters)):
+            by_folder = {_as_folder(source): source for source in cluster}
             for folders in combinations(self._environments, _as_folder(quota.source), by_folder):
                 yield [by_folder[folder] for folder in folders]
 
@@ -111,7 +115,7 @@ def claims_by_quota(
         by_default_class = (quota for quota in scoped if not quota.selects(workload))
         possible: list[LimitRangeItem] = []
         for policy in (*of_other_targets, *by_default_class):
-            is_apart = source in policy.distant_sources or layout.are_rivals(policy.source, source)
+            is_apart = policy.is_apart_from(workload) or layout.are_rivals(policy.source, source)
             if policy.probably_selects(workload) and not (policy.kind == QUOTA and is_apart):
                 possible += policy.items
         items = [item for item in dict.fromkeys((*pod.limit_ranges, *possible)) if item in quotas]

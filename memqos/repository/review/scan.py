@@ -34,7 +34,7 @@ from memqos.repository.review.corrected_sizes import without_corrected_sizes
 from memqos.repository.review.destinations import (
     Destinations,
     undeployed_files,
-    with_distant_sources,
+    with_destinations,
 )
 from memqos.repository.review.exclusions import problems_with_exclusions
 from memqos.repository.review.other_repositories import (
@@ -176,7 +176,7 @@ def _with_policies_by_cluster(
         )
     groups = equal_targets(state.manifests, targets)
     if has_policies:
-        targets = with_distant_sources(targets, Destinations(state, groups))
+        targets = with_destinations(targets, Destinations(state, groups))
     return targets, [group[0] for group in groups]
 
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from attrs import evolve
 
-from memqos.manifests.definitions import nearest_to
+from memqos.manifests.definitions import by_leading_parts, nearest_first
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.policies import Policy
 from memqos.manifests.workload import Workload
@@ -35,6 +35,7 @@ def with_shared_policies(
     for target in targets.values():
         for policy in target.policies:
             deployed[_policy_key(policy)][policy.source] = policy
+    indexes = {key: by_leading_parts(by_source) for key, by_source in deployed.items()}
     written = {_workload_key(item, paths): item for item in bare.definitions.values()}
     bare_policies = _by_item(bare)
 
@@ -43,13 +44,12 @@ def with_shared_policies(
         # Without both namespaces, a deployer decides whether they are the same.
         items = original.pod.limit_ranges if original and original.has_namespace else ()
         for policy in dict.fromkeys(bare_policies[id(item)] for item in items):
-            in_cluster = {
-                source: each
-                for source, each in deployed[_policy_key(policy)].items()
-                if not destinations.are_apart(source, workload.source)
-            }
-            if policy.has_namespace and in_cluster:
-                yield nearest_to(policy.source, in_cluster)
+            if not policy.has_namespace:
+                continue
+            for each in nearest_first(policy.source, indexes.get(_policy_key(policy), {})):
+                if not destinations.are_apart(each.source, workload.source):
+                    yield each
+                    break
 
     return {name: _with_policies(item, reaching, destinations) for name, item in targets.items()}
 

@@ -1,9 +1,11 @@
 """Tests for which files and folders of a repository add up toward a ResourceQuota."""
 
 import json
+from unittest.mock import patch
 
 import pytest
 
+from memqos.repository.review.destinations import Destinations
 from tests.support.memory_qos.quotas import (
     BLOCKED,
     ERROR,
@@ -145,6 +147,22 @@ def test_clusters_of_flux_do_not_add_up(of_quota):
     assert outcome() == FITS
 
 
+def test_ten_times_the_clusters_need_ten_times_the_comparisons():
+    def comparisons(clusters):
+        for name in (f"cluster-{number}" for number in range(clusters)):
+            write({f"{name}/all.yaml": [quota(), workload(name)]})
+            write({f"apps/{name}.yaml": [argo(name, {"name": name})]})
+        with patch.object(
+            Destinations, "are_apart", autospec=True, side_effect=Destinations.are_apart
+        ) as are_apart:
+            assert outcome() == FITS
+        return are_apart.call_count
+
+    few = comparisons(2)
+
+    assert 0 < comparisons(20) <= 10 * few
+
+
 @pytest.mark.parametrize(
     ("file", "deployers", "expected"),
     [
@@ -249,7 +267,9 @@ def test_replicas_that_a_generator_fills_in_cause_no_error(replicas, path):
     ],
 )
 @pytest.mark.parametrize("place", ["workload", "autoscaler", "values", "valuesFrom"])
-def test_variable_causes_an_error_only_if_the_repository_decides_it(place, count, post_build, expected):
+def test_variable_causes_an_error_only_if_the_repository_decides_it(
+    place, count, post_build, expected
+):
     values = {"replicas": count, **limit("1Gi")}
     chart = {"templates/quota.yaml": to_yaml(quota())}
     objects = {
