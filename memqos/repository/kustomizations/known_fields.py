@@ -11,11 +11,11 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
-from attrs import Factory, define
+from attrs import Factory, define, field, frozen
 
 from memqos.base._util import parse_int
 from memqos.formats.documents import Document
-from memqos.formats.fields import member, text_at
+from memqos.formats.fields import member, strings_in, text_at
 from memqos.manifests.tracing.patches import Patch
 
 
@@ -42,14 +42,16 @@ class PatchLine(NamedTuple):
     line: int
 
 
-class _Item(NamedTuple):
+@frozen
+class _Item:
     """An item of a list whose index is unknown. `key` is its name, or else a unique object."""
 
     key: object
+    is_appended: bool = field(default=False, eq=False)
 
 
 class _Index(NamedTuple):
-    """The item that had an index after so many strategic merges, each of which can reorder."""
+    """The item that had an index after so many merges of lists, each of which can reorder."""
 
     number: int
     merges: int
@@ -114,12 +116,14 @@ class KnownFields:
         """
         data = written.document.data
         if isinstance(data, dict):
-            self._merges += 1
+            if any(text in _NAMED_LISTS for text in strings_in(data)):
+                self._merges += 1
             changes = _changes_of_merge(data, merges_lists=merges_lists)
         else:
             changes = _changes_of_operations(data, self._merges)
         for change in changes:
-            self._erase(self._tree, change.path, is_certain=is_certain and change.is_certain)
+            is_sure = is_certain and change.is_certain
+            self._erase(self._tree, change.path, change.content, is_certain=is_sure)
             if is_certain and change.content is not None:
                 *parents, last = change.path
                 parent: Any = self._tree
@@ -130,7 +134,7 @@ class KnownFields:
     def forget(self, field_path: str) -> None:
         """Erase what a replacement may have written at a path. An empty one erases everything."""
         path = tuple(map(_step_of_field_path, _FIELD_PATH_STEP.findall(field_path)))
-        self._erase(self._tree, path, is_certain=False)
+        self._erase(self._tree, path, None, is_certain=False)
 
     def as_data(self) -> dict[str, Any]:
         """Return the fields. An empty mapping stands for an unknown item before a known index."""
@@ -145,18 +149,19 @@ class KnownFields:
                 lines[json_path] = value.line_of_ancestor(levels)
         return lines
 
-    def _erase(self, tree: _Tree, path: _Path, *, is_certain: bool) -> None:
-        """Remove each field that can be at, above or below a path."""
+    def _erase(self, tree: _Tree, path: _Path, content: object, *, is_certain: bool) -> None:
+        """Remove each field that new content at a path can change."""
         for step in _possible_steps(tree, path):
             node = tree[step]
             is_same = is_certain and (not path or step == path[0])
-            if isinstance(node, _Value):
+            if isinstance(node, dict):
+                self._erase(node, path[1:], content, is_certain=is_same)
+                if not node:
+                    del tree[step]
+            elif len(path) != 1 or node.content != content:
+                del tree[step]
                 if not is_same:
                     self.uncertain_patches.append(node.written.patch)
-            else:
-                self._erase(node, path[1:], is_certain=is_same)
-            if isinstance(node, _Value) or not node:
-                del tree[step]
 
 
 def _possible_steps(tree: _Tree, path: _Path) -> list[_Step]:
@@ -164,7 +169,7 @@ def _possible_steps(tree: _Tree, path: _Path) -> list[_Step]:
     if not path:
         return list(tree)
     first = path[0]
-    if isinstance(first, str):
+    if isinstance(first, str) or (isinstance(first, _Item) and first.is_appended):
         return [first] if first in tree else []
     return [step for step in tree if _may_be_same_item(step, first)]
 
@@ -213,8 +218,8 @@ def _is_directive(item: object) -> bool:
     return isinstance(item, dict) and list(item) == ["$patch"]
 
 
-def _item_for(value: object) -> _Item:
-    return _Item(text_at(value, "name") or object())
+def _item_for(value: object, *, is_appended: bool = False) -> _Item:
+    return _Item(text_at(value, "name") or object(), is_appended)
 
 
 def _changes_of_operations(operations: Any, merges: int) -> Iterator[_Change]:
@@ -231,7 +236,7 @@ def _changes_of_operations(operations: Any, merges: int) -> Iterator[_Change]:
 
         value = operation.get("value") if action in ("add", "replace") else None
         if path[-1] == "-":
-            path = (*path[:-1], _item_for(value))
+            path = (*path[:-1], _item_for(value, is_appended=True))
         else:
             yield from _erased_by(action, path)
         if value is not None:

@@ -166,6 +166,30 @@ def test_patch_for_a_whole_kind_reaches_the_object_that_a_later_one_names():
     assert reported(plan()) == [("invalid-workload", "app/1.yaml", "memory: 2Gi")]
 
 
+def test_container_keeps_its_name_if_a_later_patch_may_repeat_it():
+    for_some = (BY_LABEL, for_container("any", image="a"))
+    patch_files(for_container(env=[GO_LIMIT]), for_some)
+
+    assert subjects(plan()) == [("Deployment/default/search@app", "app")]
+
+
+def test_appended_container_changes_no_other():
+    sidecar = {"name": "proxy", "resources": {"limits": {"memory": "1Gi"}}}
+    limit = operation("0/resources/limits/memory", "${MEM}")
+    patch_files((SEARCH, [limit, operation("-", sidecar, "add")]))
+    deploy(MEM="512m")
+
+    assert reported(plan()) == [("limit-below-page", "app/0.yaml", "value: ${MEM}")]
+
+
+def test_index_keeps_its_meaning_after_a_patch_for_no_container():
+    request = (SEARCH, [operation("0/resources/requests/memory", "2Gi")])
+    limit = (SEARCH, [operation("0/resources/limits/memory", "1Gi")])
+    patch_files(request, for_pod(priorityClassName="high"), limit)
+
+    assert reported(plan()) == [("invalid-workload", "app/0.yaml", "value: 2Gi")]
+
+
 def test_patch_by_label_is_reported_once_if_a_local_pod_shows_it():
     patch_files((BY_LABEL, size("limits", "${MEM}", "any")))
     deploy(MEM="512m")
@@ -369,7 +393,8 @@ def random_entry(chooser, names):
     ]
     if chooser.random() < 0.4:
         return {"target": chooser.choice(targets), "patch": json.dumps(random_operations(chooser))}
-    entry = {"patch": to_yaml(for_pod(chooser.choice(history), containers=random_merge(chooser)))}
+    spec = {"containers": random_merge(chooser)} if chooser.random() < 0.8 else {"hostname": "a"}
+    entry = {"patch": to_yaml(for_pod(chooser.choice(history), **spec))}
     return entry | ({"target": chooser.choice(targets)} if chooser.random() < 0.4 else {})
 
 
