@@ -136,6 +136,16 @@ class KnownFields:
         path = tuple(map(_step_of_field_path, _FIELD_PATH_STEP.findall(field_path)))
         self._erase(self._tree, path, None, is_certain=False)
 
+    def parts(self) -> Iterator[KnownFields]:
+        """Split the fields so that no list has two items that their patches call by one index.
+
+        The last part has all other fields, such as the annotations that accept a finding.
+        """
+        tree = _copy_of(self._tree)
+        if repeated := _pop_repeated_indexes(tree):
+            yield from KnownFields(repeated).parts()
+        yield KnownFields(tree)
+
     def as_data(self) -> dict[str, Any]:
         """Return the fields. An empty mapping stands for an unknown item before a known index."""
         return {str(key): _as_data(node) for key, node in self._tree.items()}
@@ -274,6 +284,20 @@ def _step_of_field_path(text: str) -> _Step:
 
 def _copy_of(tree: _Tree) -> _Tree:
     return {key: _copy_of(node) if isinstance(node, dict) else node for key, node in tree.items()}
+
+
+def _pop_repeated_indexes(tree: _Tree) -> _Tree:
+    """Remove and return the items with an index that an earlier one of their list has too."""
+    popped: _Tree = {}
+    numbers = set()
+    for step, node in list(tree.items()):
+        if isinstance(step, _Index) and step.number in numbers:
+            popped[step] = tree.pop(step)
+        elif isinstance(node, dict) and (inner := _pop_repeated_indexes(node)):
+            popped[step] = inner
+        if isinstance(step, _Index):
+            numbers.add(step.number)
+    return popped
 
 
 def _is_list(tree: _Tree) -> bool:

@@ -140,8 +140,10 @@ class PatchedBuild:
                 continue  # The output shows what its patches do.
             uncertain += item.fields.uncertain_patches
             if has_size and (item.names or not self._has_local_example(item, data)):
-                self._rename_config_maps(data)
-                objects.append(PatchedObject(_with_identity(data, item), item.fields.lines()))
+                for part in item.fields.parts():
+                    known = part.as_data() | _identity(data, item)
+                    self._rename_config_maps(known)
+                    objects.append(PatchedObject(known, part.lines()))
         return PatchedObjects(objects, uncertain)
 
     def _build(
@@ -318,12 +320,12 @@ def _may_have_size(kind: str, data: Mapping[str, object]) -> bool:
     return any(text in ("memory", "containers") for text in strings_in(data))
 
 
-def _with_identity(data: Mapping[str, Any], item: _Selected) -> dict[str, Any]:
+def _identity(data: Mapping[str, Any], item: _Selected) -> dict[str, Any]:
     # An annotation can accept a finding. It or a label can turn off the variables of Flux.
     metadata = {key: lookup(data, "metadata", key) for key in ("annotations", "labels")}
     metadata["name"] = item.names[0] if item.names else ""
     metadata["namespace"] = item.namespaces[-1] if item.namespaces else ""
-    return {**data, "apiVersion": item.api_version, "kind": item.kind, "metadata": metadata}
+    return {"apiVersion": item.api_version, "kind": item.kind, "metadata": metadata}
 
 
 def _is_part_of(part: object, whole: object) -> bool:

@@ -190,6 +190,21 @@ def test_index_keeps_its_meaning_after_a_patch_for_no_container():
     assert reported(plan()) == [("invalid-workload", "app/0.yaml", "value: 2Gi")]
 
 
+@pytest.mark.parametrize("wrong", [0, 2])
+def test_container_has_the_index_in_its_patch_even_if_the_order_can_have_changed(wrong):
+    correct = (SEARCH, [operation("0/args/-", "--insecure", "add")])
+    patches = [correct, for_container(image="a"), correct]
+    patches[wrong] = (SEARCH, [operation("0/env/-", GO_LIMIT, "add")])
+    patch_files(*patches)
+    assert subjects(plan()) == [("Deployment/default/search@app", "containers[0]")]
+
+    patches[1]["spec"]["template"]["metadata"] = {
+        "annotations": {"memqos/ignore": "runtime-rejects-size: It is no Go program."}
+    }
+    patch_files(*patches)
+    assert plan().code == 0
+
+
 def test_patch_by_label_is_reported_once_if_a_local_pod_shows_it():
     patch_files((BY_LABEL, size("limits", "${MEM}", "any")))
     deploy(MEM="512m")
