@@ -106,7 +106,7 @@ class _Selected:
     api_version: str
     names: list[str]  # those that it has had, in order; none for a whole selection
     namespaces: list[str]  # likewise, as far as they are known
-    is_whole_kind: bool  # whether it stands for every missing object of its kind
+    is_complete: bool  # whether it stands for every missing object that its selector matches
     fields: KnownFields = Factory(KnownFields)
 
     @property
@@ -156,7 +156,7 @@ class PatchedBuild:
                 objects = [*objects, *self._build(base, [], steps)]
         if self._has_several_sources(item):
             for each in objects:  # Their patches have not reached the objects that join here.
-                each.is_whole_kind = False
+                each.is_complete = False
         for component in components:
             objects = self._build(component, objects, steps)
 
@@ -183,7 +183,11 @@ class PatchedBuild:
         """Apply a patch. If it is for an object that no earlier one was for, add that."""
         selector = _Selector.of(patch)
         if not any(self._is_for(selector, item) for item in objects):
-            objects = [*objects, _first_selected(selector, patch, objects)]
+            new = _first_selected(selector, patch)
+            for earlier in objects:
+                if self._includes(earlier, new):
+                    new.fields = earlier.fields.copy()
+            objects = [*objects, new]
         for item in objects:
             is_certain = self._certainly_selects(selector, item)
             if is_certain or self._may_select(selector, item):
@@ -199,6 +203,19 @@ class PatchedBuild:
         if selector.names_one_object:
             return bool(item.names) and self._certainly_selects(selector, item)
         return selector == item.selector
+
+    def _includes(self, earlier: _Selected, new: _Selected) -> bool:
+        """Return whether an object has got the patches of an earlier selection."""
+        selector = earlier.selector
+        if not earlier.is_complete or selector.kind != new.selector.kind:
+            return False
+        if selector.is_for_whole_kind:
+            return True
+        # The object can have got a prefix or a namespace after the selection was made.
+        has_original_name = all(self._stem(name) == name for name in new.names)
+        return (
+            has_original_name and not selector.namespace and self._certainly_selects(selector, new)
+        )
 
     def _certainly_selects(self, selector: _Selector, item: _Selected) -> bool:
         has_kind = selector.kind in ("", item.selector.kind)
@@ -286,24 +303,18 @@ def _setting(item: Kustomization, key: str) -> str:
     return text_at(item.data, key_in(item.data, key))
 
 
-def _first_selected(
-    selector: _Selector, written: WrittenPatch, others: Sequence[_Selected]
-) -> _Selected:
-    """Return an object before its own first patch. It has what all of its kind have got."""
+def _first_selected(selector: _Selector, written: WrittenPatch) -> _Selected:
+    """Return an object before its own first patch."""
     group, version = (text_at(written.patch.selector, key) for key in ("group", "version"))
-    item = _Selected(
+    return _Selected(
         selector,
         api_version=f"{group}/{version}"
         if group
         else text_at(written.document.data, "apiVersion"),
         names=[selector.name] if selector.names_one_object else [],
         namespaces=selector.namespaces,
-        is_whole_kind=selector.is_for_whole_kind,
+        is_complete=not selector.names_one_object,
     )
-    for other in others:
-        if other.is_whole_kind and other.selector.kind == selector.kind:
-            item.fields = other.fields.copy()
-    return item
 
 
 def _new_names(written: WrittenPatch) -> Iterator[str]:

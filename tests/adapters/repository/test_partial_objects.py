@@ -205,6 +205,25 @@ def test_container_has_the_index_in_its_patch_even_if_the_order_can_have_changed
     assert plan().code == 0
 
 
+@pytest.mark.parametrize(("pattern", "expected"), [("(search|index)", 1), ("(index|api)", 0)])
+def test_patch_for_a_pattern_reaches_the_object_that_a_later_one_names(pattern, expected):
+    for_some = (SEARCH | {"name": pattern}, size("limits", "1Gi", "any"))
+    patch_files(for_some, size("requests", "2Gi"))
+
+    assert plan().code == expected
+
+
+def test_pattern_does_not_reach_an_object_that_gets_its_name_or_joins_later():
+    for_some = (SEARCH | {"name": "prod-.*"}, size("limits", "1Gi", "any"))
+    patch_files(for_some, directory="base", resources=[URL], namePrefix="prod-")
+    patch_files(size("requests", "2Gi", "prod-search"), resources=["../base", "web.yaml"])
+    assert plan().code == 0
+
+    patch_files(for_some, directory="base", resources=[URL])
+    patch_files(size("requests", "2Gi", "prod-search"), resources=["../base", URL, "web.yaml"])
+    assert plan().code == 0
+
+
 def test_patch_by_label_is_reported_once_if_a_local_pod_shows_it():
     patch_files((BY_LABEL, size("limits", "${MEM}", "any")))
     deploy(MEM="512m")
@@ -404,6 +423,7 @@ def random_entry(chooser, names):
         *[{"kind": "Deployment", "name": name}] * 4,
         {"kind": "Deployment"},
         {"kind": "Deployment", "name": f".*{name}"},
+        {"kind": "Deployment", "name": f"({name}|other)"},
         {"kind": "Deployment", "labelSelector": "app=search"},
     ]
     if chooser.random() < 0.4:
