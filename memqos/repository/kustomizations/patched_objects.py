@@ -39,11 +39,13 @@ class Transformations(NamedTuple):
 
     Attributes:
         patches: Its patches, in order.
+        last_patches: Those of its ``transformers``, which see the new names and namespace.
         overwritten: The paths at which something else may write afterward, such as a replacement.
             An empty one stands for every field.
     """
 
     patches: Sequence[WrittenPatch]
+    last_patches: Sequence[WrittenPatch]
     overwritten: Sequence[str]
 
 
@@ -160,7 +162,7 @@ class PatchedBuild:
         for component in components:
             objects = self._build(component, objects, steps)
 
-        patches, overwritten = steps[item.real]
+        patches, last_patches, overwritten = steps[item.real]
         for patch in patches:
             objects = self._patched(objects, patch)
         prefix, suffix = _setting(item, "namePrefix"), _setting(item, "nameSuffix")
@@ -169,6 +171,9 @@ class PatchedBuild:
                 each.names.append(prefix + each.names[-1] + suffix)
             if namespace := _setting(item, "namespace"):
                 each.namespaces.append(namespace)
+        for patch in last_patches:
+            objects = self._patched(objects, patch)
+        for each in objects:
             for field_path in overwritten:
                 each.fields.forget(field_path)
         return objects

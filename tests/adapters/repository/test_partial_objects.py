@@ -27,6 +27,7 @@ pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers
 
 URL = "https://files.example.invalid/install.yaml"
 COMPONENT = {"apiVersion": "kustomize.config.k8s.io/v1alpha1", "kind": "Component"}
+TRANSFORMER = {"apiVersion": "builtin", "kind": "PatchTransformer", "metadata": {"name": "a"}}
 CONTAINERS = "/spec/template/spec/containers"
 SEARCH = {"kind": "Deployment", "name": "search"}
 BY_LABEL = {"kind": "Deployment", "labelSelector": "app=web"}
@@ -224,6 +225,29 @@ def test_pattern_does_not_reach_an_object_that_gets_its_name_or_joins_later():
     assert plan().code == 0
 
 
+@pytest.mark.parametrize("is_inline", [False, True])
+def test_patch_of_a_transformer_is_applied_after_the_others(is_inline):
+    def transform(patch, target):
+        block = "".join(f"\n  {line}" for line in to_yaml(patch).splitlines())
+        text = to_yaml(TRANSFORMER | {"target": target}) + (
+            f"patch: |{block}" if is_inline else "path: p.yaml"
+        )
+        write_files({"app/t.yaml": text} | ({} if is_inline else {"app/p.yaml": to_yaml(patch)}))
+
+    patch_files(size("requests", "2Gi"), size("limits", "1Gi"), transformers=["t.yaml"])
+    file = "app/t.yaml" if is_inline else "app/p.yaml"
+
+    transform(size("limits", "1Gi"), {"kind": "StatefulSet"})
+    assert reported(plan()) == [("invalid-workload", "app/0.yaml", "memory: 2Gi")]
+    transform(for_container(env=[GO_LIMIT], resources={"limits": {"memory": "4Gi"}}), SEARCH)
+    assert reported(plan()) == [("runtime-rejects-size", file, "value: 900Mi")]
+    kustomize("prod", resources=["../app"])
+    from_overlay = memqos("plan-cgroups", "prod", "-o", "json")
+    assert reported(from_overlay) == [("runtime-rejects-size", file, "value: 900Mi")]
+    transform(size("limits", "512m"), SEARCH)
+    assert [item[:2] for item in errors(plan())] == [("limit-below-page", file)]
+
+
 def test_patch_by_label_is_reported_once_if_a_local_pod_shows_it():
     patch_files((BY_LABEL, size("limits", "${MEM}", "any")))
     deploy(MEM="512m")
@@ -264,8 +288,7 @@ def test_remote_namesake_in_another_namespace_is_checked():
 
 
 def test_field_that_a_transformer_or_a_replacement_can_change_is_not_certain():
-    transformer = {"apiVersion": "builtin", "kind": "PatchTransformer", "metadata": {"name": "a"}}
-    transformer |= {"target": SEARCH, "patch": to_yaml(size("limits", "4Gi"))}
+    transformer = TRANSFORMER | {"target": SEARCH, "patch": to_yaml(size("limits", "4Gi"))}
     patch_files(
         size("requests", "2Gi"), size("limits", "1Gi"), transformers=[to_yaml(transformer)]
     )
@@ -453,6 +476,10 @@ def write_random_layers(chooser):
         if chooser.random() < 0.4:
             fields["namePrefix"] = f"p{depth}-"
             names = [[*history, f"p{depth}-{history[-1]}"] for history in names]
+        if chooser.random() < 0.3:
+            transformer = TRANSFORMER | random_entry(chooser, names)
+            write_files({f"layer-{depth}/transformer.yaml": to_yaml(transformer)})
+            fields["transformers"] = ["transformer.yaml"]
         kustomize(below := f"layer-{depth}", **fields)
 
 
