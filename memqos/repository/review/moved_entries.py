@@ -61,9 +61,8 @@ def moved_entries(
 
     moved = {}
     for entry, candidates in files.items():
-        likely = _new_files(entry, candidates, taken.get(entry, ()), whole.part)
-        # Of equally likely files, only one can have the accepted mistake. The user can name it.
-        match list(filter(run.part.names_file, likely)) or likely:
+        # Of equally likely files, only one can have the accepted mistake.
+        match _new_files(entry, candidates, taken.get(entry, ()), whole.part):
             case [file]:
                 moved[entry] = entry._replace(file=file)
     return moved

@@ -143,7 +143,8 @@ def test_entry_does_not_accept_two_copies_of_its_moved_file():
     move("staging", "test")
     write_files({PROD: WRONG})
 
-    assert (reported("."), reported("prod")) == ({PROD, "test/web.yaml"}, {PROD})
+    assert reported(".") == {PROD, "test/web.yaml"}
+    assert reported("prod") == reported(PROD) == {PROD}
 
 
 @pytest.mark.usefixtures("_with_and_without_git")
