@@ -285,14 +285,15 @@ def test_piped_job_has_one_name_from_any_folder():
     assert reported(*job(Path("staging").absolute()), stdin=WRONG) == reported(".") == set()
 
 
-def test_entry_of_a_file_accepts_only_a_pipe_that_can_come_from_it():
+def test_entry_of_a_file_accepts_only_a_pipe_that_is_made_from_it():
     write_files({"base/web.yaml": WRONG, PROD: RIGHT})
     write_baseline("base")
     write_files({"staging/kustomization.yaml": "resources: [../base/web.yaml]"})
 
-    for name in ("", "base", "staging"):
+    for name in (".", "base", "staging"):
         assert reported(*job(name), stdin=WRONG) == set()
-    assert reported(*job("prod"), stdin=WRONG) == {"-"}
+    for name in ("prod", ""):
+        assert reported(*job(name), stdin=WRONG) == {"-"}
 
 
 def test_entry_without_a_source_matches_anywhere_until_its_job_writes():
