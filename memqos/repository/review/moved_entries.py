@@ -98,7 +98,8 @@ def _new_files(
     # A finding can also pass from one file of a definition to another, as from a base to a patch.
     if own := definitions_in(entry.file):
         return [file for file in candidates if definitions_in(file) == own]
-    if absence is None and not definitions:  # The whole repository has another name for it.
+    # Other objects show only while they state a size, so the old file can still have this one.
+    if absence is None and not part.has_workload(entry):
         return []
 
     def nearness(path: str) -> int:

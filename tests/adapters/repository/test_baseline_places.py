@@ -68,10 +68,10 @@ def test_entry_does_not_accept_a_namesake(part, staging):
     assert reported(*part) == {PROD}
 
 
-@pytest.mark.parametrize("staging", ["512m", "1Gi"])
+@pytest.mark.parametrize("staging", ["512m", "1Gi", None])
 def test_entry_of_a_release_does_not_accept_a_namesake(staging):
     def release(size):
-        return to_yaml(helm_release(chart=REMOTE_CHART, values=limit(size)))
+        return to_yaml(helm_release(chart=REMOTE_CHART, values=limit(size) if size else {}))
 
     write_files({STAGING: release("512m"), PROD: release("1Gi")})
     write_baseline("staging")
