@@ -88,6 +88,11 @@ class Subject(NamedTuple):
         return name if self.kind is None else f"{self.kind}/{name}"
 
     @property
+    def defining_path(self) -> str:
+        """The file or directory in the `definition`, or an empty string."""
+        return (self.definition or "").rpartition("@")[2].partition(":")[0]
+
+    @property
     def without_kind(self) -> str:
         """The form ``shop/web#2@prod``."""
         return self._with_definition(self.namespaced_name)

@@ -8,7 +8,7 @@ Only a run that has checked both files can tell which.
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 
 from memqos.base.subjects import Subject
 from memqos.reporting.baseline import (
@@ -16,6 +16,7 @@ from memqos.reporting.baseline import (
     BaselineEntry,
     baseline_of,
     entries_for_namesakes,
+    entries_in,
     entries_in_use,
     entry_for,
     matching_entries,
@@ -50,31 +51,54 @@ def moved_entries(
     """
     movable = set(filter(_can_move, entries))
     unused = baseline_of(movable - entries_in_use(baseline, whole.report))
-    files: dict[BaselineEntry, set[str]] = {}
+    candidates: dict[BaselineEntry, set[BaselineEntry]] = {}
     taken: dict[BaselineEntry, set[str]] = {}  # The mistakes there have entries of their own.
     for finding in expand_findings((*run.report.findings, *whole.report.findings)):
         if finding.pipe or not finding.location:
             continue
-        found = taken if any(matching_entries(finding, baseline)) else files
+        current = entry_for(finding)
         for entry in entries_for_namesakes(finding, unused):
-            found.setdefault(entry, set()).add(entry_for(finding).file)
+            if any(matching_entries(finding, baseline)):
+                taken.setdefault(entry, set()).add(current.file)
+            elif new := _moved_to(current, entry, whole.part):
+                candidates.setdefault(entry, set()).add(new)
 
-    moved = {}
-    for entry, candidates in files.items():
-        # Of equally likely files, only one can have the accepted mistake.
-        match _new_files(entry, candidates, taken.get(entry, ()), whole.part):
-            case [file]:
-                moved[entry] = entry._replace(file=file)
-    return moved
+    by_destinations: dict[frozenset[BaselineEntry], list[BaselineEntry]] = {}
+    for entry, found in candidates.items():
+        files = _new_files(entry, {new.file for new in found}, taken.get(entry, ()), whole.part)
+        destinations = frozenset(new for new in found if new.file in files)
+        by_destinations.setdefault(destinations, []).append(entry)
+
+    moved: dict[BaselineEntry, BaselineEntry] = {}
+    for destinations, sources in by_destinations.items():
+        # If more mistakes are equally likely than were accepted, any of them can be the new one.
+        if len(destinations) <= len(sources):
+            moved.update(zip(sorted(sources), sorted(destinations), strict=False))
+    if not moved:
+        return {}
+    # Each mistake that now has its entry is one choice less for the other entries.
+    return moved | moved_entries(movable - moved.keys(), with_moves(baseline, moved), run, whole)
+
+
+def with_moves(baseline: Baseline, moves: Mapping[BaselineEntry, BaselineEntry]) -> Baseline:
+    """Apply the result of `moved_entries`."""
+    return baseline_of(entries_in(baseline).difference(moves).union(moves.values()))
 
 
 def _can_move(entry: BaselineEntry) -> bool:
-    """Return whether an object's entry has a file, and a name that does not select a definition.
+    return bool(entry.pod and entry.file)
 
-    Such a name shows that there were namesakes. If its definition is gone, a mistake in one of
-    those would look like a move.
-    """
-    return bool(entry.pod and entry.file) and Subject.parse(entry.pod).definition is None
+
+def _moved_to(
+    current: BaselineEntry, entry: BaselineEntry, part: CheckedPart
+) -> BaselineEntry | None:
+    """Return what an entry becomes if its mistake is now that of `current`, if it can be."""
+    if Subject.parse(entry.pod).definition is None:
+        return entry._replace(file=current.file)
+    # The name shows that there were namesakes. If only one definition is left, it is one of them.
+    if part.has_definition(entry) or Subject.parse(current.pod).definition is None:
+        return None
+    return entry._replace(pod=current.pod, file=current.file)
 
 
 def _new_files(

@@ -159,6 +159,55 @@ def test_moved_file_keeps_its_entry_whoever_writes(new):
     assert entries("file") == [new]
 
 
+@pytest.mark.parametrize("prod", [WRONG, RIGHT], ids=["both wrong", "one wrong"])
+@pytest.mark.parametrize("writers", [["envs"], ["envs/staging", "envs/prod"]], ids=len)
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [("envs", "clusters"), ("envs/staging", "envs/test"), (f"envs/{STAGING}", "envs/a.yaml")],
+)
+def test_moved_namesakes_keep_their_entries(old, new, writers, prod):
+    write_files({f"envs/{STAGING}": WRONG, f"envs/{PROD}": prod})
+    for part in writers:
+        write_baseline(part)
+    move(old, new)
+
+    assert reported(".") == reported(new) == set()
+    write_baseline(new)
+    assert all(Path(file).exists() for file in entries("file"))
+
+
+def test_entry_of_a_deleted_definition_does_not_accept_the_one_that_is_left():
+    write_files({STAGING: WRONG, PROD: RIGHT})
+    write_baseline(".")
+    shutil.rmtree("staging")
+    write_files({PROD: WRONG})
+
+    assert reported(".") == reported("prod") == {PROD}
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+@pytest.mark.parametrize("directory", [".", "base"])
+def test_entry_for_a_base_follows_its_overlay_only_if_that_is_renamed(directory):
+    plain, patched = "resources: [../base]", "resources: [../base]\npatches: [{path: web.yaml}]"
+    write_files({"base/kustomization.yaml": "resources: [web.yaml]", "base/web.yaml": WRONG})
+    write_files({"staging/kustomization.yaml": plain})
+    write_files({"prod/kustomization.yaml": patched, PROD: RIGHT})
+    write_baseline(".")
+    root = Path.cwd()
+
+    def check():
+        with chdir(directory):
+            return memqos("plan-cgroups", root, f"--baseline={root}/baseline.json").code
+
+    move("staging", "test")
+    assert check() == 0
+    move("test", "staging")
+    move(PROD, STAGING)
+    write_files({"staging/kustomization.yaml": patched, "prod/kustomization.yaml": plain})
+    assert check() == 1
+
+
 def test_entry_follows_an_object_out_of_a_file_that_stays():
     write_files({"a/all.yaml": f"{WRONG}\n---\n{deployment(name='db')}"})
     write_baseline(".")

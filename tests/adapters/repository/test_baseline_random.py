@@ -34,6 +34,10 @@ class _Workload:
     def text(self):
         return deployment("512m" if self.is_wrong else "512Mi", self.name)
 
+    @property
+    def has_changed(self):
+        return self.entry is not (_Entry.NEEDED if self.is_wrong else _Entry.NONE)
+
     def edit(self):
         self.is_wrong = not self.is_wrong
         if self.entry is _Entry.NEEDED:
@@ -56,6 +60,7 @@ class _Team:
         self.random, self.numbers = random, count()
         self.piped = {job: _Workload(NAMESAKE, random.random() < 0.5) for job in PIPED_JOBS}
         self.files = {}
+        self.has_moved_namesake = False
         for folder in ("a", "b", "c"):
             self.add(f"{folder}/web.yaml", NAMESAKE)
             self.add(f"{folder}/app.yaml", f"app-{folder}")
@@ -73,12 +78,18 @@ class _Team:
 
     def edit(self):
         file = self.random.choice(list(self.files))
+        # If one namesake moves and one changes, nothing shows which of them is the accepted one.
+        if self.has_moved_namesake and self.files[file].name == NAMESAKE:
+            self.write(".")
         self.files[file].edit()
         write_files({file: self.files[file].text})
 
     def move_file(self):
         old = self.random.choice(list(self.files))
-        self.move({old: f"{self.random.choice(self.folders)}/{next(self.numbers)}.yaml"})
+        number, folders = next(self.numbers), self.folders
+        if self.files[old].name == NAMESAKE:  # A folder has only one object of a name.
+            folders = [old.partition("/")[0], f"folder-{number}"]
+        self.move({old: f"{self.random.choice(folders)}/{number}.yaml"})
 
     def rename_folder(self):
         old, new = self.random.choice(self.folders), f"folder-{next(self.numbers)}"
@@ -86,17 +97,20 @@ class _Team:
         shutil.rmtree(old)
 
     def move(self, names):
+        # The same holds if the change comes first.
+        if any(item.name == NAMESAKE and item.has_changed for item in self.files.values()):
+            self.write(".")
         for old, new in names.items():
             Path(old).unlink()
             self.files[new] = self.files.pop(old)
             write_files({new: self.files[new].text})
-        # Nothing shows which of several objects with one name has moved.
-        if any(self.files[file].name == NAMESAKE for file in names.values()):
-            self.write(".")
+        self.has_moved_namesake |= any(self.files[new].name == NAMESAKE for new in names.values())
 
     def write(self, part=None):
         part = part or self.random.choice([".", *self.folders, *self.folders, *self.files])
         write_baseline(part)
+        if part == ".":
+            self.has_moved_namesake = False
         for file in self.below(part):
             self.files[file].accept()
 
@@ -113,8 +127,7 @@ class _Team:
             files = reported(part)
             for file in self.below(part):
                 self.files[file].check(is_reported=file in files)
-        # A pipe without a name can come from any file, so the entries of files accept it too.
-        job = self.random.choice([job for job in PIPED_JOBS if job])
+        job = self.random.choice(PIPED_JOBS)
         files = reported("-", f"--source-dir={job}", stdin=self.piped[job].text)
         self.piped[job].check(is_reported=bool(files))
 
