@@ -282,6 +282,23 @@ def test_file_that_another_checkout_has_is_not_gone(reason, part):
     assert (entries("file"), reported(part)) == ([STAGING], {PROD})
 
 
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_sparse_checkout_keeps_the_entry_of_another_overlay_for_a_shared_base():
+    write_files({"base/kustomization.yaml": "resources: [web.yaml]", "base/web.yaml": WRONG})
+    for name in ("staging", "prod"):
+        write_files({f"{name}/kustomization.yaml": f"namespace: {name}\nresources: [../base]"})
+    write_baseline(".")
+    git("add", ".")
+    git("commit", "-m", "Add the manifests")
+    git("sparse-checkout", "set", "base", "prod")
+
+    assert "(added 0, removed 0)" in write_baseline(".").err
+    write_files({"base/web.yaml": RIGHT})
+    write_baseline(".")
+    assert entries("pod") == ["Deployment/staging/web"]
+
+
 def test_entry_outside_the_checked_paths_stays_if_git_gives_no_answer():
     write_files({STAGING: WRONG, PROD: RIGHT})
     write_baseline("staging")
