@@ -38,6 +38,20 @@ def entries_in_other_files(baseline: Baseline, report: Report) -> set[BaselineEn
     return entries and entries - entries_in_use(baseline, report)
 
 
+def entries_of_other_pools(baseline: Baseline, run: Run) -> set[BaselineEntry]:
+    """Return the entries that have accepted a setting in another kubelet configuration.
+
+    They match in any file, because a setting can move among the files of one configuration.
+    """
+    return {
+        entry
+        for finding in run.report.suppressed
+        if finding.location and not (finding.pod or finding.pipe)
+        for entry in matching_entries(finding, baseline)
+        if entry.file != entry_for(finding).file and not run.part.covers(entry)
+    }
+
+
 def moved_entries(
     entries: Iterable[BaselineEntry], baseline: Baseline, run: Run, whole: Run
 ) -> dict[BaselineEntry, BaselineEntry]:

@@ -97,6 +97,22 @@ def test_entry_for_values_goes_once_they_are_fixed_although_no_pod_is_planned():
     assert "min-equals-max" not in entries("code")
 
 
+def test_entry_for_a_setting_belongs_to_its_kubelet_configuration():
+    config = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
+    misspelled = to_yaml(config | {"evictionHrad": {"memory.available": "1Gi"}})
+    write_files({PROD: RIGHT, "pools/a.yaml": misspelled, "pools/b.yaml": misspelled})
+    write_baseline("prod", "--kubelet-config=pools/a.yaml")
+
+    assert reported("prod", "--kubelet-config=pools/a.yaml") == set()
+    assert reported("prod", "--kubelet-config=pools/b.yaml") == {"pools/b.yaml"}
+    move("pools/a.yaml", "pools/c.yaml")
+    assert reported("prod", "--kubelet-config=pools/c.yaml") == set()
+    for pool in ("c", "b"):
+        write_baseline("prod", f"--kubelet-config=pools/{pool}.yaml")
+    assert entries("file") == ["pools/b.yaml", "pools/c.yaml"]
+    assert reported("prod", "--kubelet-config=pools/b.yaml") == set()
+
+
 def test_entry_of_an_excluded_folder_stays_and_does_not_accept_a_namesake():
     write_files({STAGING: WRONG, PROD: RIGHT})
     write_baseline("staging")
