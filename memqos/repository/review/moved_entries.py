@@ -21,17 +21,20 @@ from memqos.reporting.baseline import (
     entry_for,
     matching_entries,
 )
-from memqos.reporting.findings import expand_findings
+from memqos.reporting.findings import Pipe, expand_findings
 from memqos.reporting.report import Report
 from memqos.repository.review.checked_part import Absence, CheckedPart, Run
 
 
 def entries_in_other_files(baseline: Baseline, report: Report) -> set[BaselineEntry]:
-    """Return the unused entries that only their file keeps from accepting a finding."""
+    """Return the unused entries that only their file keeps from accepting a finding.
+
+    A pipe without a name has no files, so no move can help it.
+    """
     entries = {
         entry
         for finding in expand_findings(report.findings)
-        if not any(matching_entries(finding, baseline))
+        if finding.pipe != Pipe() and not any(matching_entries(finding, baseline))
         for entry in entries_for_namesakes(finding, baseline)
         if _can_move(entry)
     }

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from memqos.adapters.repository_plan import PlanRun
 from tests.support.commands.program import memqos
 from tests.support.repository.baselines import entries, reported, write_baseline
 from tests.support.repository.gitops import helm_release, limit, to_yaml
@@ -376,6 +377,14 @@ def test_entry_of_a_file_accepts_only_a_pipe_that_is_made_from_it():
         assert reported(*job(name), stdin=WRONG) == set()
     for name in ("prod", ""):
         assert reported(*job(name), stdin=WRONG) == {"-"}
+
+
+def test_check_of_a_pipe_without_a_name_does_not_search_the_repository(monkeypatch):
+    write_files({STAGING: WRONG})
+    write_baseline(".")
+    monkeypatch.delattr(PlanRun, "on_repository")
+
+    assert reported("-", stdin=WRONG) == {"-"}
 
 
 def test_entry_without_a_source_matches_anywhere_until_its_job_writes():
