@@ -36,6 +36,8 @@ def sort_entries(
         is_checked = run.part.covers(entry) or run.part.may_have_piped(entry)
         if entry.path or entry.code in unchecked_codes or not is_checked:
             unchecked.add(entry)
+        elif not entry.pod and entry.file in run.part.missing_files:
+            continue  # The kubelet configuration was renamed, and this run has the new one.
         elif entry.file:  # Any other came from a pipe, which no folder affects.
             doubtful.add(entry)
     return unchecked, doubtful
