@@ -158,8 +158,10 @@ def _comparison_headlines(replays: Sequence[Replay], times: Sequence[str]) -> li
 
 
 def _fires_in_vain(replay: Replay) -> bool:
-    """Return whether the trigger fires, but the ranking or a guard prevents every kill."""
-    return bool(replay.summary.fires) and not replay.summary.victims
+    """Return whether the trigger fires, but never has an eligible pod."""
+    selections = (step.selection for step in replay.steps if step.selection is not None)
+    has_eligible_pod = any(selection.victim is not None for selection in selections)
+    return bool(replay.summary.fires) and not has_eligible_pod
 
 
 def _replay_section(replay: Replay, pod_names: Mapping[str, str], *, is_wide: bool) -> str:
