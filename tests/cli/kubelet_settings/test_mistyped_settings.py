@@ -101,6 +101,7 @@ def test_every_route_agrees_with_kubelet_and_keeps_what_was_meant(row: dict[str,
         asks = route not in ("node", "config") and needs & {
             "complete-kubelet-config",
             "reservations",
+            "talos-machine-config",
         }
         if row["starts"]:
             assert status == "OK" or (status == "UNKNOWN" and asks), route
