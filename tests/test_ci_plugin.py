@@ -195,6 +195,7 @@ def test_sample_is_fixed_and_has_each_new_or_changed_case(release: str, tmp_path
     ("file", "whole"),
     [
         ("test_sweeps.py", {"directory", "row", "unsampled"}),
+        ("examples/kubernetes/new.yaml", {"row", "unsampled"}),
         ("tests/support/table.py", {"row", "unsampled"}),
         ("tests/data/vectors/rows.json", {"row", "unsampled"}),
     ],

@@ -63,7 +63,7 @@ def test_each_test_belongs_to_a_step() -> None:
 
 @pytest.mark.parametrize("name", [name for name, step in STEPS.items() if step.paths])
 def test_each_path_of_a_step_exists(name: str) -> None:
-    assert [path for path in STEPS[name].paths if not (ROOT / path).exists()] == []
+    assert [path for path in STEPS[name].covered_paths if not (ROOT / path).exists()] == []
 
 
 @pytest.mark.parametrize(
@@ -73,6 +73,9 @@ def test_each_path_of_a_step_exists(name: str) -> None:
         ("memqos/adapters/node/checkpoint/rebaseline.py", "kubelet"),
         ("memqos/adapters/node/checkpoint/writer.py", "kubelet"),
         ("memqos/memory_manager/checkpoint/encoder.py", "kubelet"),
+        ("cli/memqos_cli/options/oom.py", "kill"),
+        ("tests/guest/scripts/node.py", "kill"),
+        ("tests/guest/test_kill.py", "kill"),
         ("memqos/adapters/oom/kill.py", "kill"),
         ("memqos/adapters/oom/watcher.py", "kill"),
         ("memqos/core/victim.py", "kill"),
@@ -81,7 +84,7 @@ def test_each_path_of_a_step_exists(name: str) -> None:
 )
 def test_writer_and_kill_path_select_their_guests(file: str, name: str) -> None:
     assert (ROOT / file).is_file()
-    assert any(Path(file).is_relative_to(path) for path in STEPS[name].paths)
+    assert any(Path(file).is_relative_to(path) for path in STEPS[name].covered_paths)
     assert not STEPS[name].only_full
 
 

@@ -31,7 +31,7 @@ def run(only_list: bool) -> None:
         needed = [
             step
             for step in needed
-            if not step.paths or any(root / path in changed for path in step.paths)
+            if not step.paths or any(root / path in changed for path in step.covered_paths)
         ]
     else:
         click.echo("Git shows no earlier release, so everything counts as changed.")

@@ -1,6 +1,7 @@
 """Read the table of steps in .ci/steps.toml, and run steps on two cores."""
 
 import os
+import re
 import subprocess
 import threading
 import time
@@ -15,6 +16,14 @@ import click
 from attrs import frozen
 
 
+_GUEST_HARNESS = (
+    "tests/guest/conftest.py",
+    "tests/guest/machine",
+    "tests/guest/scripts",
+    "tests/support/guest",
+)
+
+
 @frozen
 class Step:
     """One entry of the table, which explains the fields."""
@@ -24,6 +33,14 @@ class Step:
     paths: Sequence[str] = ()
     only_full: bool = False
     shared: bool = False
+
+    @property
+    def covered_paths(self) -> list[str]:
+        """The paths whose change calls for the step: `paths`, its own tests and their harness."""
+        # Matches "tests/guest/test_kill.py".
+        own_tests = re.findall(r"\btests/[\w/.]+", self.run)
+        harness = _GUEST_HARNESS if "test-guest" in self.run else ()
+        return [*self.paths, *own_tests, *harness]
 
 
 class Result(NamedTuple):

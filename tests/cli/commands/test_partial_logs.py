@@ -4,6 +4,7 @@ import json
 import re
 from collections.abc import Callable, Iterable
 from functools import cache
+from pathlib import Path
 from random import Random
 from typing import Any
 
@@ -42,9 +43,9 @@ def filtered_and_cut(lines: list[str], rng: Random) -> list[str]:
 
 
 @cache
-def records(capture: str) -> tuple[list[str], list[Any]]:
-    log = (CASES.parent / capture / "dmesg.txt").read_text().splitlines(keepends=True)
-    return log, json.loads((CASES.parent / capture / "pods.json").read_text())["items"]
+def records(capture: Path) -> tuple[list[str], list[Any]]:
+    log = (capture / "dmesg.txt").read_text().splitlines(keepends=True)
+    return log, json.loads((capture / "pods.json").read_text())["items"]
 
 
 def facts(kills: Iterable[KillExplanation]) -> set[tuple[object, ...]]:
@@ -61,9 +62,9 @@ def facts(kills: Iterable[KillExplanation]) -> set[tuple[object, ...]]:
 @pytest.mark.sweep(keep=12)
 @pytest.mark.parametrize("seed", range(20))
 @pytest.mark.parametrize("damage", [filtered, cut, filtered_and_cut])
-@pytest.mark.parametrize("capture", CAPTURES)
+@pytest.mark.parametrize("capture", [CASES.parent / name for name in CAPTURES], ids=CAPTURES)
 def test_partial_log_keeps_the_limit_the_cause_and_the_new_size(
-    capture: str, damage: Damage, seed: int
+    capture: Path, damage: Damage, seed: int
 ) -> None:
     log, pods = records(capture)
     # The first line shows that this is a kernel log, even if nothing else remains.
@@ -77,7 +78,7 @@ def test_partial_log_keeps_the_limit_the_cause_and_the_new_size(
 
 
 def test_crash_loop_in_a_filtered_log_is_one_finding() -> None:
-    log, pods = records("inputs/real-lowered-limit")
+    log, pods = records(CASES.parent / "inputs/real-lowered-limit")
 
     (group,) = explain_oom("".join(line for line in log if "oom" in line), pods).groups
 

@@ -39,13 +39,11 @@ def explain(scenario: str, log: str) -> Any:
     ]
 
 
-@pytest.mark.sweep
 @pytest.mark.parametrize("scenario", ACTIONS)
 def test_replay_fires_as_often_as_talos(scenario: str) -> None:
     assert len(replay(scenario)["fires"]) == ACTIONS[scenario]
 
 
-@pytest.mark.sweep
 @pytest.mark.parametrize("scenario", ["custom-policy", "extension-leak", "kills-blocked"])
 def test_replay_selects_the_victims_of_talos(scenario: str) -> None:
     log = (CAPTURES / scenario / "controller-runtime.log").read_text()

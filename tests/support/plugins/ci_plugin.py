@@ -15,6 +15,7 @@ import pytest
 
 from hack.ci.history import changed_paths
 from tests.support.guest.machine import GuestError, kill_guest
+from tests.support.paths import DATA, ROOT
 
 
 _IN_CI = os.environ.get("CI") == "true"
@@ -22,7 +23,16 @@ _SAMPLE_SINCE = os.environ.get("SAMPLE_SINCE")
 #: The sample has about one in this many cases.
 _SAMPLE_STEP = 10
 #: The places from which a sweep can take its cases without naming a path in its parameters.
-_SHARED_TABLES = ("tests/support", "tests/data/vectors")
+_SHARED_TABLES = (
+    "docs/inputs.md",
+    "examples",
+    "tests/support",
+    *(
+        directory.relative_to(ROOT)
+        for directory in DATA.glob("*/")
+        if directory.name not in ("reports", "screens")  # Nearly every change adds to these.
+    ),
+)
 #: What a test raises if its guest or API server hangs or has crashed.
 _NO_RESPONSE = (ConnectionError, GuestError, TimeoutError, TimeoutExpired)
 #: The name of the test in which a module got stuck.
