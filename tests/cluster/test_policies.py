@@ -14,7 +14,7 @@ from tests.support.repository.repositories import deployment
 
 def exit_code(policy: dict[str, Any], directory: Path) -> int:
     (directory / "policy.json").write_text(json.dumps(policy))
-    (directory / "web.yaml").write_text(deployment())
+    (directory / "web.yaml").write_text(deployment("512Mi, cpu: 1"))  # A quota requires both.
     return memqos("plan-cgroups", directory).code
 
 
