@@ -18,8 +18,8 @@ from memqos_cli.options.common import VERBOSE, Decorator, option_group, output_o
 from memqos_cli.options.defaults import add_preset_selectors
 from memqos_cli.options.source import find_source
 from memqos_cli.options.wrong_files import FileCommand
-from memqos_cli.output.model import CI_FORMATS, DOCUMENT_FORMATS, Output
-from memqos_cli.output.report import write_report
+from memqos_cli.output.model import Output
+from memqos_cli.output.writers import WRITERS, Printout
 
 
 #: The key in click's `Context.meta` for the arguments of a `ReportCommand`, as they were typed.
@@ -104,9 +104,9 @@ class ReportCommand(FileCommand):
             if textfile := ctx.params.get("textfile"):
                 textfile.discard_outdated()
             requested = ctx.params["output"]
-            if requested in (*DOCUMENT_FORMATS, *CI_FORMATS):
+            if writer := WRITERS.get(requested):
                 result = _Unchecked(self.kind, Report(unchecked=[describe_error(error)]))
                 output = _plain_output(ctx, requested)
                 with suppress(OSError):  # the original error matters more
-                    write_report(result, output)
+                    writer(Printout(result, output))
             raise

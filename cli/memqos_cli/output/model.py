@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from time import time as now
 
 from attrs import Factory, evolve, frozen
@@ -52,6 +52,13 @@ class Output:
     def fails(self, finding: Finding) -> bool:
         """Return whether a finding fails the command."""
         return finding.matches({Severity.ERROR, *self.fail_on})
+
+    def visible(
+        self, findings: Iterable[Finding], always_shown: Collection[str] = ()
+    ) -> list[Finding]:
+        """Leave out information, unless -v or --fail-on selects it."""
+        selectors = {Severity.WARNING, *always_shown, *self.fail_on}
+        return [finding for finding in findings if self.verbose or finding.matches(selectors)]
 
     def after_saving(self, save: Callable[[], None]) -> Output:
         """Call `save`, which writes a requested file besides the report.
