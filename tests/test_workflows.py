@@ -19,9 +19,9 @@ from tests.support.tools.programs import conda_program
 )
 def test_actionlint_has_no_findings(workflow: str) -> None:
     actionlint = conda_program("actionlint", "actionlint=1.7.12")
+    # This release of actionlint is older than the runner.
+    command = [actionlint, "-ignore", 'label "ubuntu-26.04" is unknown', workflow]
 
-    process = subprocess.run(
-        [actionlint, workflow], cwd=ROOT, capture_output=True, text=True, check=False
-    )
+    process = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
 
     assert (process.returncode, process.stdout, process.stderr) == (0, "", "")

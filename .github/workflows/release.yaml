@@ -6,7 +6,7 @@ permissions:
   contents: read
 jobs:
   build:
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 45
     container:
       # The build of the image needs apt and Debian's keyring.
@@ -21,7 +21,7 @@ jobs:
         apt-get update
         apt-get install --yes --no-install-recommends ca-certificates git make
         git config --system --add safe.directory "$GITHUB_WORKSPACE"
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@v7
       with:
         persist-credentials: false
     - name: Check that the tag is the package's version
@@ -35,19 +35,19 @@ jobs:
     - run: make test-slow
     - run: make lint
     - run: make release
-    - uses: actions/upload-artifact@v6
+    - uses: actions/upload-artifact@v7
       with:
         name: dist
         path: dist/
         if-no-files-found: error
   draft:
     needs: build
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 10
     permissions:
       contents: write
     steps:
-    - uses: actions/download-artifact@v7
+    - uses: actions/download-artifact@v8
       with:
         name: dist
         path: dist

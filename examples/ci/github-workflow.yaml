@@ -8,10 +8,10 @@ permissions:
   contents: read
 jobs:
   plan-cgroups:
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 10  # memqos has a timeout for each run of Helm or Kustomize, but not overall.
     steps:
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@v7
       with:
         fetch-depth: 2  # HEAD merges the pull request, so HEAD^ is the base branch.
         persist-credentials: false

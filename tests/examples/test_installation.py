@@ -10,6 +10,7 @@ from hashlib import sha256
 from pathlib import Path
 
 import pytest
+import yaml
 
 from hack.ci.steps import read_steps
 from hack.release import archive
@@ -26,6 +27,9 @@ pytestmark = pytest.mark.tools
 #: Has Python on PATH, but not the memqos of the development environment.
 NEW_USER = os.environ | {"PATH": f"{sys.base_prefix}/bin:{os.defpath}"}
 NEW_USER.pop("SOURCE_DATE_EPOCH", None)  # Exported by the make that runs the tests.
+
+#: The version of python3 on GitHub's runner, from the list of software in actions/runner-images.
+RUNNER_PYTHON = {"ubuntu-26.04": "3.14"}
 
 COMMIT = (
     "git init -q; git add .; git -c user.name=test -c user.email=test@example.com commit -qm test"
@@ -144,6 +148,27 @@ def test_pre_commit_installs_and_runs_the_hook(clone: Path, tmp_path: Path) -> N
     assert "deploy/pods.yaml:34: warning[min-equals-max]" in output
 
 
+def test_code_scanning_job_installs_memqos_with_the_python_of_its_runner(
+    clone: Path, tmp_path: Path
+) -> None:
+    (job,) = yaml.safe_load(snippet("docs/ci-reference.md", "upload-sarif"))["jobs"].values()
+    commit = run_shell(f"{COMMIT}; git rev-parse HEAD", clone).strip()
+    install = job["steps"][0]["run"].replace("https://github.com/OWNER/memqos", clone.as_uri())
+    python = conda_program("python3", f"python={RUNNER_PYTHON[job['runs-on']]}")
+    script = f"""
+        '{python}' -m venv installer
+        installer/bin/python {PIP_INSTALL} pipx
+        export PATH=$PWD/bin:$PWD/installer/bin:{os.defpath} PIPX_HOME=pipx PIPX_BIN_DIR=bin
+        {install.replace("COMMIT", commit)}
+        memqos plan-cgroups '{EXAMPLES}/ci/pods.yaml' --isolated -o sarif > report.sarif
+    """
+
+    run_shell(script, tmp_path, NEW_USER)
+
+    (run,) = json.loads((tmp_path / "report.sarif").read_text())["runs"]
+    assert run["tool"]["driver"]["version"] == __version__
+
+
 def run_workflow(clone: Path, inputs: dict[str, object], exit_code: int = 0) -> str:
     """Commit the working directory, run the example workflow with act, and return the log."""
     workflow = (EXAMPLES / "ci/github-workflow.yaml").read_text(encoding="utf-8")
@@ -156,7 +181,7 @@ def run_workflow(clone: Path, inputs: dict[str, object], exit_code: int = 0) -> 
         export PATH='{clone.parent}/bin:{helm.parent}:{newest_python()}:{os.defpath}'
         export ACT_DISABLE_VERSION_CHECK=1
         export XDG_CACHE_HOME='{clone.parent}/cache'
-        '{conda_program("act", "act=0.2.87")}' pull_request -P ubuntu-24.04=-self-hosted \\
+        '{conda_program("act", "act=0.2.87")}' pull_request -P ubuntu-26.04=-self-hosted \\
             --action-offline-mode --local-repository 'OWNER/memqos@COMMIT={clone}' \\
             --no-cache-server --artifact-server-addr 127.0.0.1 \\
             --secret GITHUB_TOKEN=unused-token --env NO_COLOR=1 \\
