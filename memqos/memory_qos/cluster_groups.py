@@ -60,9 +60,22 @@ def group_findings(
         )
         for (owner, *_), members in occurrences.items()
     ]
-    rank = list(reversed(Severity)).index
-    groups.sort(key=lambda group: (rank(group.example.severity), group.workload or ""))
-    return tuple(groups)
+    return tuple(sorted(groups, key=_position))
+
+
+def _position(group: FindingGroup) -> tuple[int, bool, bool, bool, int, str]:
+    """Sort the groups, so that the first workload that a screen names is the first with a fix."""
+    finding = group.example
+    # A container at its memory.high precedes the general warning about throttling on its node.
+    is_at_high = "high_bytes" in finding.evidence
+    return (
+        list(reversed(Severity)).index(finding.severity),
+        not finding.is_open,
+        not is_at_high,
+        group.workload is not None,
+        -group.pods,
+        group.workload or "",
+    )
 
 
 def _on_node(node: str, finding: Finding) -> Finding:

@@ -236,7 +236,8 @@ def test_status_names_a_missing_permission_once(
         result = plugin(cluster, "status", user="restricted")
 
     assert result.code == 3
-    assert len(re.findall(r"^node-\d .* - +UNKNOWN$", result.out, re.MULTILINE)) == 3
+    rows = re.findall(r"^(node-.*?) +v1.* - +UNKNOWN$", result.out, re.MULTILINE)
+    assert rows == ["node-1 (+1)", "node-3"]
     assert result.out.count(f'"{missing}"') == 1
 
 
