@@ -1,14 +1,12 @@
 """Follow the advice of explain-oom literally, with a real kubelet and the real controllers."""
 
-import json
 from collections.abc import Iterator
-from pathlib import Path
-from typing import Any
 
 import pytest
 
 from tests.support.cluster.control_plane import ControlPlane, run_control_plane, wait_for
 from tests.support.commands.program import CommandResult, memqos
+from tests.support.guest.deployment import Deployment
 from tests.support.guest.joined_node import NODE_TIMEOUT_SECONDS, join_guest
 from tests.support.guest.machine import Guest
 
@@ -26,85 +24,38 @@ def plane(guest: Guest) -> Iterator[ControlPlane]:
             yield plane
 
 
-class Deployment:
-    """A Deployment of one BusyBox container, in a namespace of its own."""
-
-    def __init__(self, plane: ControlPlane, name: str, directory: Path) -> None:
-        """Create the namespace."""
-        self.plane, self.name, self.file = plane, name, directory / "pods.json"
-        plane.kubectl("create", "namespace", name)
-
-    def create(self, script: str, resources: object, replicas: int = 1, **pod: object) -> None:
-        """Create the Deployment. A pod must run for a while before it replaces another."""
-        container = {
-            "name": "app",
-            "image": "memqos.example/busybox:1",
-            "command": ["/busybox", "sh", "-c", script],
-            "resources": resources,
-        }
-        template = {
-            "metadata": {"labels": {"app": "app"}},
-            "spec": {"containers": [container], "terminationGracePeriodSeconds": 0, **pod},
-        }
-        spec = {"replicas": replicas, "minReadySeconds": 30, "template": template}
-        spec["selector"] = {"matchLabels": {"app": "app"}}
-        path = f"/apis/apps/v1/namespaces/{self.name}/deployments"
-        self.plane.call("POST", path, {"metadata": {"name": "app"}, "spec": spec})
-
-    def kubectl(self, *arguments: str) -> None:
-        """Run a command on the Deployment."""
-        self.plane.kubectl(*arguments, "--namespace", self.name, "deployment/app")
-
-    def objects(self, api: str, resource: str) -> list[Any]:
-        """List the objects of one kind."""
-        return list(self.plane.call("GET", f"{api}/namespaces/{self.name}/{resource}")["items"])
-
-    def wait_for_pods(self, text: str, count: int = 1) -> None:
-        """Wait until a number of pods have a text in their status."""
-        wait_for(
-            f"{count} pods with {text}",
-            lambda: sum(text in json.dumps(pod["status"]) for pod in self.pods()) >= count,
-            NODE_TIMEOUT_SECONDS,
-        )
-
-    def pods(self) -> list[Any]:
-        """List the pods."""
-        return self.objects("/api/v1", "pods")
-
-    def explain(self) -> CommandResult:
-        """Run explain-oom on what kubectl prints."""
-        self.file.write_text(self.plane.kubectl("get", "pods", "-n", self.name, "-ojson").stdout)
-        return memqos("explain-oom", self.file, "-o", "json")
+def explain(app: Deployment) -> CommandResult:
+    """Run explain-oom on what kubectl prints."""
+    pods = app.plane.kubectl("get", "pods", "-n", app.name, "-ojson").stdout
+    return memqos("explain-oom", "-", "-o", "json", stdin=pods.encode())
 
 
-def test_going_back_to_the_earlier_limit_ends_the_kills(
-    plane: ControlPlane, tmp_path: Path
-) -> None:
-    app = Deployment(plane, "lowered", tmp_path)
+def test_going_back_to_the_earlier_limit_ends_the_kills(plane: ControlPlane) -> None:
+    app = Deployment(plane, "lowered")
     app.create(HOLD_100_MIB, {"requests": {"memory": "32Mi"}, "limits": {"memory": "256Mi"}})
     app.kubectl("rollout", "status")
     app.kubectl("set", "resources", "--limits=memory=48Mi")  # Twice that is too little as well.
     app.wait_for_pods("OOMKilled")
 
-    ((field, size),) = app.explain().json["findings"][0]["advice"]["fields"].items()
+    ((field, size),) = explain(app).json["findings"][0]["advice"]["fields"].items()
     assert (field, size) == ("containers[app].resources.limits.memory", "256Mi")
     app.kubectl("set", "resources", f"--limits=memory={size}")
     app.kubectl("rollout", "status")
     wait_for("the end of the killed pod", lambda: len(app.pods()) == 1)
 
-    assert app.explain().code == 0
+    assert explain(app).code == 0
 
 
 def test_removing_the_node_name_and_the_failed_pods_ends_the_rejections(
-    plane: ControlPlane, tmp_path: Path
+    plane: ControlPlane,
 ) -> None:
     allocatable = plane.call("GET", "/api/v1/nodes/node-1")["status"]["allocatable"]["memory"]
     request = f"{int(allocatable.removesuffix('Ki')) * 2 // 3}Ki"  # Only one replica fits.
-    app = Deployment(plane, "rejected", tmp_path)
+    app = Deployment(plane, "rejected")
     app.create("/busybox sleep 1000000", {"requests": {"memory": request}}, 2, nodeName="node-1")
     app.wait_for_pods("OutOfmemory", 3)
 
-    (finding,) = app.explain().json["findings"]
+    (finding,) = explain(app).json["findings"]
     assert (finding["code"], finding["evidence"]["workload"]) == (
         "allocatable-rejection",
         "rejected/app",
@@ -127,5 +78,5 @@ def test_removing_the_node_name_and_the_failed_pods_ends_the_rejections(
     (delete,) = finding["advice"]["steps"]
     plane.kubectl(*delete["argv"][1:])
 
-    assert app.explain().code == 0
+    assert explain(app).code == 0
     assert "Running" in [pod["status"]["phase"] for pod in app.pods()]
