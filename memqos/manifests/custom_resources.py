@@ -2,7 +2,7 @@
 
 By convention, an operator creates its pods from the resource's own ``spec.template``. A template
 that lies deeper may be moved to another namespace or filled in, so it is planned only if memqos
-knows the operator.
+knows the operator. The pods of any other are scope, and only its quantities are checked.
 """
 
 from __future__ import annotations
@@ -19,9 +19,6 @@ from memqos.manifests.gitops import DEPLOYER_NAMES
 from memqos.manifests.kinds import creates_no_pods, is_supported
 from memqos.manifests.objects import APIObject
 from memqos.manifests.workload import parse_workload
-from memqos.reporting.advice import fix
-from memqos.reporting.findings import Finding, Location
-from memqos.reporting.rules.manifests import NOT_CHECKED
 
 
 # The API groups whose operators create pods from each template, at any depth.
@@ -70,17 +67,12 @@ def _reads_as_pod(template: APIObject, document: Document) -> bool:
     return error is None or isinstance(error, RequestAboveLimitError)
 
 
-def has_unplanned_template(item: APIObject) -> bool:
-    """Return whether an object that memqos skips has the whole template of a pod."""
-    return _may_define_pods(item) and _has_whole_template(item.body)
-
-
 def has_deeper_template(item: APIObject) -> bool:
-    """Return whether a custom resource has a whole template that `split_templates` leaves out."""
+    """Return whether a custom resource has a template besides those of `split_templates`."""
     spec = item.body.get("spec")
     if item.group in _KNOWN_GROUPS or not isinstance(spec, dict):
         return False
-    return _has_whole_template({**item.body, "spec": {**spec, "template": None}})
+    return any(_find_templates({**spec, "template": None}, "$"))
 
 
 def _may_define_pods(item: APIObject) -> bool:
@@ -88,10 +80,6 @@ def _may_define_pods(item: APIObject) -> bool:
     if creates_no_pods(item.kind, item.group) or "uid" in item.metadata:
         return False
     return not _describes_other_objects(item)
-
-
-def _has_whole_template(body: Mapping[str, object]) -> bool:
-    return any(_names_image(spec) for _, spec in _find_templates(body, "$"))
 
 
 def _names_image(spec: Mapping[str, object]) -> bool:
@@ -156,21 +144,3 @@ def _find_templates(root: object, path: str) -> Iterator[tuple[str, Mapping[str,
                 continue
             children = [(fields.member(path, str(key)), item) for key, item in value.items()]
         pending += reversed(children)
-
-
-def unplanned_template(subject: str, location: Location) -> Finding:
-    """Return the gap for a pod template that `split_templates` leaves out."""
-    return Finding(
-        rule=NOT_CHECKED,
-        message="This object has a pod template that its operator may move or complete. memqos "
-        "has checked the quantities, but not the pod as a whole.",
-        summary="a pod template of an unknown kind was not planned",
-        predicate="has a pod template that memqos cannot plan",
-        advice=fix(
-            "Check its running pods by piping 'kubectl get pods -A -o json' to "
-            "'memqos plan-cgroups -', and then accept this finding."
-        ),
-        pod=subject,
-        location=location,
-        evidence={"reason": "unplanned-template"},
-    )

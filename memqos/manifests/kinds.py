@@ -52,8 +52,6 @@ _KINDS_WITHOUT_PODS = {
     "apps": frozenset({"ControllerRevision"}),
     "extensions": frozenset({"Ingress", "NetworkPolicy", "PodSecurityPolicy"}),
 }
-# These groups have no custom resources, so an unknown kind in them is a mistake.
-_BUILTIN_GROUPS = (_CORE, "apps", "batch", "extensions")
 _GROUPS_WITHOUT_PODS = frozenset(
     {
         "admissionregistration.k8s.io",
@@ -107,7 +105,7 @@ def creates_no_pods(kind: str, group: str | None) -> bool:
 
 def nearest_kind(kind: str, group: str | None) -> str | None:
     """Suggest a correction for a misspelled built-in kind or a wrong group, or return None."""
-    if group is not None and group not in _BUILTIN_GROUPS:
+    if group and "." in group:  # The group of a custom resource must have a dot.
         return None
     groups = {**_SUPPORTED_KINDS, **dict.fromkeys(POLICY_KINDS, (_CORE,))}
     if kind in groups:

@@ -6,7 +6,16 @@ from typing import Any
 import pytest
 
 from tests.support.commands.program import memqos
-from tests.support.repository.repositories import CHART, errors, gaps, limits, plan, write_files
+from tests.support.repository.repositories import (
+    CHART,
+    deployment,
+    errors,
+    gaps,
+    limits,
+    plan,
+    unchecked,
+    write_files,
+)
 
 
 pytestmark = pytest.mark.usefixtures("work_tree")
@@ -57,13 +66,13 @@ def test_own_template_is_planned() -> None:
         {"template": {"spec": {"containers": [{"image": "runner", "resources": HEALTHY}]}}},
     ],
 )
-def test_template_that_is_deeper_or_no_pod_stays_open(spec: object) -> None:
-    write_files({"ci.yaml": runners(spec)})
+def test_template_that_is_deeper_or_no_pod_is_scope(spec: object) -> None:
+    write_files({"ci.yaml": runners(spec), "web.yaml": deployment()})
 
     result = plan()
 
-    assert (result.code, limits(result)) == (3, {})
-    assert list(gaps(result).values()) == ["unplanned-template"]
+    assert (result.code, limits(result)) == (0, {"web": 200})
+    assert "operators' pods" in memqos("plan-cgroups", ".").out
 
 
 def test_own_template_does_not_hide_a_deeper_one() -> None:
@@ -71,7 +80,25 @@ def test_own_template_does_not_hide_a_deeper_one() -> None:
 
     result = plan()
 
-    assert (result.code, limits(result)) == (3, {"linux": 200})
+    assert (result.code, limits(result)) == (0, {"linux": 200})
+    assert "operators' pods" in memqos("plan-cgroups", ".").out
+
+
+@pytest.mark.parametrize("block", [WRONG_UNIT, ABOVE_LIMIT])
+def test_mistake_in_a_deeper_template_fails(block: object) -> None:
+    write_files({"ci.yaml": runners({"worker": template(block)})})
+
+    assert plan().code == 1
+
+
+@pytest.mark.parametrize("version", ["app/v1", "Apps/v1"])
+def test_workload_with_a_misspelled_group_is_no_custom_resource(version: str) -> None:
+    write_files({"a.yaml": deployment().replace("apps/v1", version), "b.yaml": deployment()})
+
+    result = plan()
+
+    assert result.code == 3
+    assert "apps/v1 Deployment" in unchecked(result)[0]
 
 
 @pytest.mark.parametrize(
