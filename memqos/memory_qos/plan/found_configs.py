@@ -2,7 +2,7 @@
 
 If the plan has a configuration, such an object is for another pool of nodes, and is checked by
 itself. If it has none, the pods were planned with kubelet's defaults although the input shows
-other settings, so the result is also left open.
+other settings, so the result is also left open if those can change the plan.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from memqos.base.wording import sentence
 from memqos.errors import InputError
 from memqos.formats.documents import wrap_mapping
-from memqos.kubelet.config import FIELDS, with_source
+from memqos.kubelet.config import QOS_GATE, KubeletConfig, with_source
 from memqos.kubelet.sources.files.loader import as_config
 from memqos.kubelet.sources.files.objects import extract_settings
 from memqos.kubelet.sources.settings.fragment import KUBEADM_KINDS
@@ -20,12 +20,17 @@ from memqos.kubelet.sources.settings.overrides import is_drop_in
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.unknown_input import KubeletObject
+from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.planner import draft_plan
+from memqos.memory_qos.plan.setting_changes import setting_changes
 from memqos.reporting.advice import fix
 from memqos.reporting.findings import Finding, Location
 from memqos.reporting.report import Report
 from memqos.reporting.rules.manifests import NOT_CHECKED
 from memqos.reporting.rules.memory_qos import INVALID_KUBELET_CONFIG
+
+
+_EMPTY_FOR_TALOS = {"apiVersion": "v1alpha1", "kind": "KubeletConfig"}
 
 
 def check_found_configs(
@@ -51,9 +56,8 @@ def _check(
     objects: Sequence[KubeletObject], minor_version: int | None, *, has_config: bool
 ) -> Iterator[Finding]:
     body, location = objects[0].body, objects[0].location
-    if "kubeletconfig" in body:  # A kubelet already runs with a saved /configz.
-        if not has_config:
-            yield _not_used(location)
+    is_running = "kubeletconfig" in body  # A kubelet already runs with a saved /configz.
+    if is_running and has_config:
         return
 
     if "kind" in body:
@@ -67,10 +71,10 @@ def _check(
             config = with_source(config, is_partial=True, is_pool=False)
         plan = draft_plan(config, NodeFacts(), (), kubelet_version=minor_version)
     except InputError as error:
-        yield _inconclusive(location, error.message)
+        yield _not_used(location) if is_running else _inconclusive(location, error.message)
         return
 
-    for failure in plan.report.failures():
+    for failure in () if is_running else plan.report.failures():
         yield Finding(
             rule=INVALID_KUBELET_CONFIG,
             message=failure.message,
@@ -82,11 +86,34 @@ def _check(
         )
     doubts = [note.message for note in plan.report.unchecked]
     doubts += [finding.message for finding in plan.report.open_findings]
-    affects_plan = config.source.stated.intersection(FIELDS) - {"apiVersion", "kind"}
-    if not has_config and (affects_plan or doubts):
+    if not has_config and (doubts or _can_change_plan(plan)):
         yield _not_used(location)
     elif doubts:
         yield _inconclusive(location, doubts[0])
+
+
+def _can_change_plan(plan: Plan) -> bool:
+    """Return whether the plan for a file differs from that for the same file without settings."""
+    config = plan.config.kubelet
+    # Talos adds defaults of its own, which are not what the file states.
+    empty = as_config(_EMPTY_FOR_TALOS) if config.source.is_talos else KubeletConfig()
+    empty = with_source(empty, added_reservations=config.source.added_reservations)
+    default = draft_plan(empty, NodeFacts(), (), kubelet_version=plan.config.minor_version)
+    if not (plan.has_values and default.has_values):
+        return True
+    return _effects(plan) != _effects(default) or bool(setting_changes(default, plan))
+
+
+def _effects(plan: Plan) -> tuple[object, ...]:
+    """Return what decides the values and findings of pods, besides the `setting_changes`."""
+    config = plan.config
+    return (
+        (config.enabled, config.factor, config.policy),
+        config.kubelet.feature_gates.get(QOS_GATE),  # Before 1.37, this alone throttles pods.
+        (config.pod_level_resources, config.dra_memory),
+        (config.kubelet.memory_available, plan.driver),
+        {finding.code for finding in plan.report.findings},
+    )
 
 
 def _not_used(location: Location) -> Finding:

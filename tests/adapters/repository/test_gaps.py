@@ -24,6 +24,7 @@ LFS_POINTER = "version https://git-lfs.github.com/spec/v1\noid sha256:12ab\nsize
 SIZES = "resources: {requests: {memory: 4Gi}}"
 WORKER = deployment("512m", "worker")
 KUBELET = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
+TALOS = "apiVersion: v1alpha1\nkind: KubeletConfig\n"
 
 
 def chart(template, values=""):
@@ -138,6 +139,43 @@ def test_drop_in_of_another_pool_is_checked_as_a_part_of_a_configuration(setting
     write_files({"web.yaml": deployment(), "a.yaml": KUBELET, "b.d/1.conf": KUBELET + setting})
 
     assert plan("--kubelet-config", "a.yaml").code == code
+
+
+@pytest.mark.parametrize(
+    ("text", "is_open"),
+    [
+        (KUBELET + "cgroupDriver: systemd", False),
+        (KUBELET + "featureGates: {RotateKubeletServerCertificate: true}", False),
+        (KUBELET + "systemReserved: {cpu: 500m}", False),
+        (KUBELET + "memoryManagerPolicy: None\nmemorySwap: {swapBehavior: NoSwap}", False),
+        (KUBELET + "evictionHard: {memory.available: 100Mi, nodefs.available: 5%}", False),
+        (TALOS + "config: {maxPods: 200}", False),
+        ('{"kubeletconfig": {"maxPods": 200}}', False),
+        (KUBELET + "cgroupDriver: cgroupfs", True),
+        (KUBELET + "featureGates: {MemoryQoS: true}", True),
+        (KUBELET + "featureGates: {MemoryQoS: false}", True),
+        (KUBELET + "featureGates: {AllBeta: false}", True),
+        (KUBELET + "memoryReservationPolicy: TieredReservation", True),
+        (KUBELET + "kubeReserved: {memory: 1Gi}", True),
+        (KUBELET + "evictionHard: {nodefs.available: 5%}", True),  # This drops the default.
+        (KUBELET + "failSwapOn: false\nmemorySwap: {swapBehavior: LimitedSwap}", True),
+        (KUBELET + "singleProcessOOMKill: true", True),
+        (KUBELET + "enforceNodeAllocatable: []", True),
+        (TALOS + "config: {memoryThrottlingFactor: 0.9}", True),
+        (TALOS + "config: {systemReserved: {memory: 512Mi}}", True),
+        (TALOS + "config: {systemReserved: {memory: 384Mi}}", True),
+        ("kubelet-arg: [system-reserved=memory=1Gi]", True),
+        ('{"kubeletconfig": {"memoryThrottlingFactor": 0.9}}', True),
+        ('{"kubeletconfig": {"memoryThrottlingFactor": "high"}}', True),
+    ],
+)
+def test_found_kubelet_file_is_open_only_if_it_can_change_the_plan(text, is_open):
+    write_files({"web.yaml": deployment(), "node.yaml": text})
+
+    result = plan()
+
+    assert gaps(result) == ({"node.yaml": "unused-kubelet-config"} if is_open else {})
+    assert result.code == (3 if is_open else 0)
 
 
 def test_drop_in_is_no_gap_once_its_directory_is_passed():
