@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import dropwhile, islice, pairwise
 from typing import Any, NamedTuple
 
+from memqos.formats.fields import lookup
 from memqos.manifests.names import PLACEHOLDER
 from memqos.manifests.shell_script import split_commands, unquote
 
@@ -20,6 +21,10 @@ from memqos.manifests.shell_script import split_commands, unquote
 OPTION_FIELDS = ("env", "command", "args")
 #: Stands for computed text.
 COMPUTED = "${...}"
+#: Matches the computed text that stands for a memory limit, such as "${limits.memory/app/1Mi}".
+LIMIT_REFERENCE = re.compile(
+    r"\$\{limits\.memory/(?P<container>[a-z0-9-]{0,63})/(?P<divisor>[0-9A-Za-z]{0,20})\}"
+)
 #: The `Launch.program` of a container that does not name one.
 _ENTRYPOINT = ""
 _SHELLS = ("sh", "bash", "ash", "dash")
@@ -81,7 +86,8 @@ def read_invocation(container: Mapping[str, Any]) -> Invocation:
     variables = []
     for item in _items(container, "env"):
         if isinstance(item, dict) and isinstance(name := item.get("name"), str):
-            value = COMPUTED if item.get("valueFrom") else _text(item.get("value") or "")
+            source = item.get("valueFrom")
+            value = _value_from(source) if source else _text(item.get("value") or "")
             variables.append((name, value))
     command = _items(container, "command")
     words = map(_text, (*command, *_items(container, "args")))
@@ -117,6 +123,16 @@ def is_computed(text: str) -> bool:
 def _items(container: Mapping[str, Any], field: str) -> Sequence[object]:
     items = container.get(field)
     return items if isinstance(items, list) else ()
+
+
+def _value_from(source: object) -> str:
+    """Return the computed text for a variable's ``valueFrom``."""
+    field = lookup(source, "resourceFieldRef")
+    if not isinstance(field, dict):
+        return COMPUTED
+    parts = (field.get(key) or "" for key in ("resource", "containerName", "divisor"))
+    reference = "${" + "/".join(str(part) for part in parts if isinstance(part, str | int)) + "}"
+    return reference if LIMIT_REFERENCE.fullmatch(reference) else COMPUTED
 
 
 def _text(value: object) -> str:

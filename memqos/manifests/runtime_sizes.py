@@ -13,8 +13,14 @@ from functools import lru_cache
 from itertools import chain, pairwise
 from typing import Any, NamedTuple
 
-from memqos.base._util import parse_int
-from memqos.base.quantity import MAX_INT64, MIB
+from memqos.base.quantity import MIB
+from memqos.manifests.go_limit import (
+    GO_VARIABLE,
+    GoLimit,
+    format_go_size,
+    parse_go_size,
+    read_go_limit,
+)
 from memqos.manifests.jvm import INITIAL_HEAP, JVM, max_ram_percentage
 from memqos.manifests.launches import (
     Invocation,
@@ -29,7 +35,6 @@ from memqos.manifests.runtimes import HEAP, Runtime, is_detached_size, option_li
 from memqos.reporting.findings import Location
 
 
-GO_VARIABLE = "GOMEMLIMIT"
 _PROGRAMS = (*JVM.programs, *NODE.programs)
 # Go's variable does nothing in these either. Matches "python3.12".
 _NOT_GO = re.compile(r"java|node(?:js)?|(?:python|ruby|php|perl)[0-9.]*|dotnet|nginx")
@@ -60,13 +65,10 @@ _UNIT_BYTES = {"k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40}
 _PLAIN_MEBIBYTES = range(100, 100_000)
 # A correction outside of this range could keep the runtime from starting too.
 _PLAUSIBLE_MEBIBYTES = range(4, 1 << 24)
-# Matches "900MiB" and "943718400". Source: parseByteCount in Go's runtime.
-_GO_SIZE = re.compile(r"\+?(?P<number>[0-9]+)(?P<unit>(?:[KMGT]i)?B|)")
-_GO_UNITS = {"": 0, "B": 0, "KiB": 10, "MiB": 20, "GiB": 30, "TiB": 40}
 
 
 class RuntimeSize(NamedTuple):
-    """The maximum heap that takes effect, or a size that a runtime rejects.
+    """The maximum heap or the GOMEMLIMIT that takes effect, or a size that a runtime rejects.
 
     Attributes:
         runtime: What a message calls the runtime.
@@ -78,6 +80,8 @@ class RuntimeSize(NamedTuple):
         correction: The option as it was evidently meant, if the runtime rejects it.
         config_map: The name of the ConfigMap that has the option, if any.
         location: Its line in that ConfigMap, unless that was rendered.
+        go_limit: The value of a GOMEMLIMIT that Go accepts. If it refers to a limit or to another
+            variable, `option` is only the name.
     """
 
     runtime: str
@@ -89,6 +93,7 @@ class RuntimeSize(NamedTuple):
     correction: str | None = None
     config_map: str | None = None
     location: Location | None = None
+    go_limit: GoLimit | None = None
 
     @property
     def text(self) -> str:
@@ -138,6 +143,7 @@ def _settings_of(invocation: Invocation) -> RuntimeSettings:
             if _overrides_heap(options, runtime):  # A size that it cannot read still stops it.
                 found = (size._replace(heap_bytes=0) for size in found if size.requirement)
             sizes += found
+    sizes += _go_limits(launches, invocation)
     distinct_sizes = tuple(dict.fromkeys(sizes))
     return RuntimeSettings(distinct_sizes[:_MAX_SIZES], max_ram_percentage(invocation))
 
@@ -232,25 +238,23 @@ def _rejected_by_go(launches: Iterable[Launch]) -> Iterator[RuntimeSize]:
         value = launch.environment.get(GO_VARIABLE)
         if not value or _NOT_GO.fullmatch(launch.program):
             continue
-        if _LIKE_SIZE.fullmatch(value) and not _go_accepts(value):
+        if _LIKE_SIZE.fullmatch(value) and parse_go_size(value) is None:
             mebibytes = _intended_mebibytes(value)
             yield RuntimeSize(
                 "Go",
                 f"{GO_VARIABLE}={value}",
                 requirement="a whole number of bytes, or a whole number followed by KiB, MiB, GiB "
                 "or TiB",
-                correction=f"{GO_VARIABLE}={_format_for_go(mebibytes)}" if mebibytes else None,
+                correction=f"{GO_VARIABLE}={format_go_size(mebibytes)}" if mebibytes else None,
             )
 
 
-def _go_accepts(value: str) -> bool:
-    if match := _GO_SIZE.fullmatch(value):
-        return parse_int(match["number"]) << _GO_UNITS[match["unit"]] <= MAX_INT64
-    return value == "off"
-
-
-def _format_for_go(mebibytes: int) -> str:
-    return f"{mebibytes}MiB" if mebibytes % 1024 else f"{mebibytes // 1024}GiB"
+def _go_limits(launches: Iterable[Launch], invocation: Invocation) -> Iterator[RuntimeSize]:
+    for launch in launches:
+        if not _NOT_GO.fullmatch(launch.program) and (limit := read_go_limit(launch, invocation)):
+            value = launch.environment[GO_VARIABLE]
+            option = f"{GO_VARIABLE}={value}" if _LIKE_SIZE.fullmatch(value) else GO_VARIABLE
+            yield RuntimeSize("Go", option, go_limit=limit)
 
 
 def _intended_mebibytes(value: str) -> int | None:

@@ -28,13 +28,14 @@ def group_findings(
     """Group the findings by workload, starting with the most severe. `workloads` is by node."""
     pods = {item.pod.path: item.pod for on_node in workloads.values() for item in on_node}
 
-    def relevance(member: tuple[str, Finding]) -> tuple[int, int]:
+    def relevance(member: tuple[str, Finding]) -> tuple[int, int, int]:
         # The example's fix is shown for the whole workload, whose pods can have different limits
         # during a rollout. At equal usage, prefer the lowest limit, as a request below it fits
-        # all.
+        # all. Likewise, a GOMEMLIMIT below the lowest memory.high suits every node.
         _, finding = member
         pod = pods.get(finding.pod or "")
-        return int(finding.evidence.get("anon_bytes", 0)), -pod_limit(pod) if pod else 0
+        usage, high = finding.evidence.get("anon_bytes", 0), finding.evidence.get("high_bytes", 0)
+        return usage, -high, -pod_limit(pod) if pod else 0
 
     occurrences = defaultdict(list)
     for result in results:

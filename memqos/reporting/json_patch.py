@@ -1,4 +1,4 @@
-"""Turn the edit of a pod's resources into a JSON Patch (RFC 6902) for its workload."""
+"""Turn an edit of a pod's resources or variables into a JSON Patch (RFC 6902)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,9 @@ from memqos.reporting.serialize import plain
 
 # `containers[app].resources.limits.memory`: the list, the container's name and the field. A field
 # of the pod itself has only the last part.
-_POD_FIELD: Final = r"(?:(\w*[cC]ontainers)\[(.+)\]\.)?(resources(?:\.[\w-]+)*)"
+_POD_FIELD: Final = r"(?:(\w*[cC]ontainers)\[(.+)\]\.)?(?P<field>resources(?:\.[\w-]+)*)"
+# `containers[app].env[GOMEMLIMIT].value`: the same, and then the name of the variable.
+_VARIABLE_FIELD: Final = r"(\w*[cC]ontainers)\[(.+)\]\.env\[(?P<variable>\w+)\]\.(?P<field>\w+)"
 
 
 def patch_operations(
@@ -37,11 +39,14 @@ def patch_operations(
     operations: list[dict[str, Any]] = []
     for name, value in fields.items():
         path = name.removeprefix(prefix)
-        match = re.fullmatch(_POD_FIELD, path)
+        match = re.fullmatch(_POD_FIELD, path) or re.fullmatch(_VARIABLE_FIELD, path)
         if not match or not _is_object(target):
             raise InputError(f"the edit of {name} in {target} does not apply to a {kind}")
         parent, pointer = _find_in_pod(patched, kind, match[1], match[2], by_index=path != name)
-        operations += _set_field(parent, pointer, match[3].split("."), plain(value))
+        if variable := match.groupdict().get("variable"):
+            operations += _add_variable(parent, pointer, variable)
+            parent, pointer = _find_variable(parent, pointer, variable)
+        operations += _set_field(parent, pointer, match["field"].split("."), plain(value))
     return operations
 
 
@@ -70,6 +75,28 @@ def _find_in_pod(
         ):
             return container, f"{pointer}/{section}/{index}"
     raise InputError(f"the pod spec has no {section}[{key}]")
+
+
+def _add_variable(container: dict[str, Any], pointer: str, name: str) -> Iterator[dict[str, Any]]:
+    """Add a variable to ``env`` unless it is there, and yield the operations that do the same."""
+    if container.get("env") is None:
+        container["env"] = []
+        yield {"op": "add", "path": f"{pointer}/env", "value": []}
+    variables = container["env"]
+    if not isinstance(variables, list):
+        raise InputError(f"{pointer}/env in the pod is not a list")
+    if not any(lookup(item, "name") == name for item in variables):
+        yield {"op": "add", "path": f"{pointer}/env/{len(variables)}", "value": {"name": name}}
+        variables.append({"name": name})
+
+
+def _find_variable(
+    container: dict[str, Any], pointer: str, name: str
+) -> tuple[dict[str, Any], str]:
+    """Return the last variable of a name, which takes effect, and its JSON Pointer."""
+    variables = container["env"]
+    index = max(index for index, item in enumerate(variables) if lookup(item, "name") == name)
+    return variables[index], f"{pointer}/env/{index}"
 
 
 def _set_field(

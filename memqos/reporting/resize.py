@@ -42,6 +42,10 @@ class ContainerRef(NamedTuple):
     list_name: str
     name: str
 
+    def __str__(self) -> str:
+        """Return the start of a key in `Edit.fields`, such as ``containers[app]``."""
+        return f"{self.list_name}[{self.name}]"
+
 
 class MemoryField(NamedTuple):
     """The memory in ``requests`` or ``limits`` of a container, or of the pod if that is None."""
@@ -52,7 +56,7 @@ class MemoryField(NamedTuple):
     @property
     def path(self) -> str:
         """The key in `Edit.fields`, such as ``containers[app].resources.limits.memory``."""
-        prefix = f"{self.container.list_name}[{self.container.name}]." if self.container else ""
+        prefix = f"{self.container}." if self.container else ""
         return f"{prefix}resources.{self.side}.memory"
 
 

@@ -82,7 +82,8 @@ class FindingFormatter:
 
         limit = _MAX_EDITS_PER_CODE if self._screen.lists_edits else _MAX_PER_CODE
         entries = [self._entry(replicas) for replicas in replica_groups[:limit]]
-        if self._screen.lists_edits and all(finding.pod for finding in findings):
+        merges_edits = self._screen.lists_edits or self._screen.merges_edits
+        if merges_edits and all(finding.pod for finding in findings):
             groups = group_by(entries, self._similar_edits_key)
             blocks = [self._similar_edits_block(group) for group in groups]
         else:

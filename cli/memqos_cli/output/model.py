@@ -116,6 +116,7 @@ class Screen:
         describe: Returns the subject and the message of a finding.
         lists_edits: Whether the findings are edits to files. Each then keeps its fix, of which
             only the first workload with each code has the parts that they share.
+        merges_edits: Whether workloads share those parts even without `lists_edits`.
         workloads: The `workload_of` each pod. Without -v, replicas share their equal findings.
         background: Other tables and facts, below the findings.
         acceptance: How to accept the findings that leave the result open.
@@ -142,6 +143,7 @@ class Screen:
     always_shown: Collection[str] = ()
     describe: Describe = describe
     lists_edits: bool = False
+    merges_edits: bool = False
     workloads: Mapping[str, str] = Factory(dict)
     background: str = ""
     acceptance: str = ""

@@ -10,10 +10,11 @@ from memqos.base.qos import QOSClass
 from memqos.base.wording import counted
 from memqos.cgroup.values import parse_size
 from memqos.kubelet.validation.features import WORKLOAD_SWAP
-from memqos.manifests.pod import Container, Pod
+from memqos.manifests.node import NodeFacts
+from memqos.manifests.pod import Container, Pod, qos_class
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.values import plan_files
-from memqos.memory_qos.swap import explicit_swap_limit
+from memqos.memory_qos.swap import container_swap_max, explicit_swap_limit
 from memqos.reporting.advice import no_action
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import Severity
@@ -30,18 +31,13 @@ _HARMLESS_OVERAGE = 0.013
 
 def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
     """Yield one finding for all throttled containers that cannot swap. See `Plan.escalate`."""
-    config, node = plan.config, plan.node
+    config = plan.config
     if not config.throttles or config.factor == 1:  # Usage cannot pass the limit.
         return
+    node = _with_assumed_swap(plan)
     swap_bytes = node.swap_bytes
-    if swap_bytes is None and not config.kubelet.fail_swap_on:
-        swap_bytes = _PLACEHOLDER_BYTES
-    cgroups = plan.cgroups
-    if config.allows_swap:  # Swap limits depend on the node's sizes.
-        capacity = node.capacity_bytes or _PLACEHOLDER_BYTES
-        if (assumed := evolve(node, swap_bytes=swap_bytes, capacity_bytes=capacity)) != node:
-            cgroups = plan_files(config, assumed, pods).cgroups
-    throttled = {(item.pod, item.container) for item in cgroups if _can_stall(item)}
+    cgroups = plan.cgroups if node == plan.node else plan_files(config, node, pods).cgroups
+    throttled = {(item.pod, item.container) for item in cgroups if can_stall(item)}
     count = sum(
         (item.pod, item.container) in throttled or (item.pod, None) in throttled
         for item in cgroups
@@ -68,6 +64,25 @@ def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
     )
 
 
+def can_swap(plan: Plan, pod: Pod, container: Container) -> bool:
+    """Return whether a container gets swap, or would on a node that has some."""
+    qos = qos_class(pod, pod_level=plan.config.pod_level_resources)
+    swap_max = container_swap_max(plan.config, _with_assumed_swap(plan), pod, container, qos)
+    return swap_max not in (None, "0")
+
+
+def _with_assumed_swap(plan: Plan) -> NodeFacts:
+    """Fill in the node's sizes that swap limits depend on, if its configuration allows swap."""
+    node = plan.node
+    if not plan.config.allows_swap:
+        return node
+    swap_bytes = node.swap_bytes
+    if swap_bytes is None and not plan.config.kubelet.fail_swap_on:
+        swap_bytes = _PLACEHOLDER_BYTES
+    capacity = node.capacity_bytes or _PLACEHOLDER_BYTES
+    return evolve(node, swap_bytes=swap_bytes, capacity_bytes=capacity)
+
+
 def drop_hint(finding: Finding) -> Finding:
     """Stop advising the check against real usage, for a plan that runs it or reports a skip."""
     if finding.rule is not rules.THROTTLED_WITHOUT_SWAP:
@@ -79,7 +94,7 @@ def drop_hint(finding: Finding) -> Finding:
     return evolve(finding, advice=evolve(finding.advice, explanation=explanation))
 
 
-def _can_stall(cgroup: PlannedCgroup) -> bool:
+def can_stall(cgroup: PlannedCgroup) -> bool:
     """Return whether usage can pass memory.high far enough for the kernel to delay it."""
     if "memory.high" in cgroup.unknown_files:
         return "memory.max" not in cgroup.files

@@ -14,10 +14,10 @@ from typing import Any
 from memqos.formats.fields import lookup, map_strings, strings_in
 from memqos.formats.helm_values import typed, walk
 from memqos.manifests.gitops import mentions_other_size
+from memqos.manifests.go_limit import GO_VARIABLE
 from memqos.manifests.kinds import POLICY_KINDS
 from memqos.manifests.names import PLACEHOLDER
 from memqos.manifests.objects import iterate_containers
-from memqos.manifests.runtime_sizes import GO_VARIABLE
 from memqos.manifests.wrong_keys import SIDES
 
 

@@ -354,6 +354,13 @@ CASES: list[Any] = [
         (OFF, with_variable("GOMEMLIMIT", "900MiB")),
     ),
     (
+        "go-limit-above-high",
+        "warning",
+        (FACTOR, with_variable("GOMEMLIMIT", "1000MiB")),
+        (FACTOR, with_variable("GOMEMLIMIT", "900MiB")),
+        ({}, with_variable("GOMEMLIMIT", "1000MiB")),
+    ),
+    (
         "request-near-limit",
         "info",
         (FACTOR, {"pods": [pod(resources("95Mi", "100Mi"))]}),
@@ -539,8 +546,8 @@ def follow(advice: Advice, old: Mapping[str, Any], pods_and_node: Mapping[str, A
 
 
 def set_field(spec: Any, path: str, value: object) -> None:
-    """Set a PodSpec field. The path selects containers by name."""
-    if "[" in path:
+    """Set a PodSpec field. The path selects containers and variables by name."""
+    while "[" in path:
         field, _, path = path.partition("[")
         name, _, path = path.partition("].")
         (spec,) = (item for item in spec[field] if item["name"] == name)

@@ -1,6 +1,6 @@
 """Spellings of sizes, and what Go 1.27, OpenJDK 25 and Node.js 26 do with each."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from memqos.manifests.runtime_sizes import RuntimeSize, read_runtime_settings
@@ -125,4 +125,9 @@ def container(env: Mapping[str, Any] | None = None, **fields: Any) -> dict[str, 
 
 def sizes_of(env: Mapping[str, Any] | None = None, **fields: Any) -> tuple[RuntimeSize, ...]:
     """Return the sizes that memqos reads in a container."""
-    return read_runtime_settings(container(env, **fields)).sizes
+    return without_go_limits(read_runtime_settings(container(env, **fields)).sizes)
+
+
+def without_go_limits(sizes: Iterable[RuntimeSize]) -> tuple[RuntimeSize, ...]:
+    """Leave out each valid GOMEMLIMIT, which only matters with throttling."""
+    return tuple(size for size in sizes if size.go_limit is None)

@@ -7,6 +7,7 @@ import pytest
 from memqos.formats.documents import parse_documents
 from memqos.manifests.reader import Entry, ReadOptions, read_manifests
 from memqos.reporting.findings import Location
+from tests.support.memory_qos.runtime_sizes import without_go_limits
 
 
 WRONG, RIGHT = {"GOMEMLIMIT": "900Mi"}, {"GOMEMLIMIT": "900MiB"}
@@ -38,7 +39,9 @@ def sizes_by_file(files):
         for document in parse_documents(json.dumps(item, indent=1).encode(), file)
     )
     workloads = read_manifests(entries, ReadOptions(lines=True)).definitions.values()
-    return {item.source: item.pod.containers[0].runtime_sizes for item in workloads}
+    return {
+        item.source: without_go_limits(item.pod.containers[0].runtime_sizes) for item in workloads
+    }
 
 
 def options(*objects):

@@ -54,7 +54,7 @@ def test_rejected_spelling_gets_only_an_evident_correction(options, correction):
 
 
 @pytest.mark.parametrize("value", GO_ACCEPTED)
-def test_valid_go_limit_is_no_size_to_check(value):
+def test_valid_go_limit_is_not_rejected(value):
     assert sizes_of({"GOMEMLIMIT": value}) == ()
 
 
