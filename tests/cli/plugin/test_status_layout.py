@@ -90,10 +90,10 @@ def test_equal_nodes_share_one_row_of_one_table() -> None:
 
     (start,) = (index for index, line in enumerate(lines) if line.startswith("NODE "))
     assert [" ".join(line.split()) for line in lines[start + 1 : start + 6]] == [
-        "batch-00 (+4) v1.37.0 0.95 -> 0.8 None None 0% 2 warnings",
-        "data-00 (+4) v1.37.0 off -> 0.8 Tiered None 0-1% 1 warning",
-        "system-00 (+4) v1.36.3 off* -> 0.8 None None 0% 1 warning",
-        "web-00 (+4) v1.37.0 off -> 0.8 None None 0% 1 error",
+        "batch-00 (+4) v1.37.0 0.95->0.8 None None 0% 2 warnings",
+        "data-00 (+4) v1.37.0 off->0.8 Tiered None 0-1% 1 warning",
+        "system-00 (+4) v1.36.3 off*->0.8 None None 0% 1 warning",
+        "web-00 (+4) v1.37.0 off->0.8 None None 0% 1 error",
         "",
     ]
 

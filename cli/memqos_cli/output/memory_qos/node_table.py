@@ -112,7 +112,7 @@ def _policy_cells(settings: NodeSettings | None, *, wide: bool) -> dict[str, str
 
 
 def _change_cell(current: str, proposed: str) -> str:
-    return current if proposed == current else f"{current} -> {proposed}"
+    return current if proposed == current else f"{current}->{proposed}"
 
 
 def _protected_cell(states: Sequence[NodeStatus | NodeChange]) -> str:
