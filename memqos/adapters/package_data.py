@@ -37,6 +37,7 @@ class CodeText:
         example: An input that triggers the code, or a line of output.
         source: A link to the upstream rule or bug report.
         correction: The example after the fix. Only rules have one.
+        script: The lines of a shell command that `remedy` refers to, which must not be wrapped.
     """
 
     code: str
@@ -48,6 +49,7 @@ class CodeText:
     example: str
     source: str
     correction: str = ""
+    script: str = ""
 
 
 def code_texts() -> tuple[CodeText, ...]:
@@ -100,7 +102,8 @@ def _parse_page(page: str, text: str) -> list[CodeText]:
     family = head.partition("\n")[0].removeprefix("# ")
     explanations = []
     for section in sections:
-        code, meaning, items = section.strip().split("\n\n")
+        prose, _, block = section.partition("\n```sh\n")
+        code, meaning, items = prose.strip().split("\n\n")
         fields = dict(item.removeprefix("- ").split(": ", 1) for item in items.split("\n"))
         explanations.append(
             CodeText(
@@ -112,6 +115,7 @@ def _parse_page(page: str, text: str) -> list[CodeText]:
                 remedy=fields["Fix"],
                 example=fields["Example"],
                 source=_LINK.sub(r"\1", fields["Source"]),
+                script=block.partition("```")[0],
             )
         )
     return explanations

@@ -37,6 +37,19 @@ _POD_SUFFIX_BY_KIND = {
 #: The workloads that make all of their pods from one template. The pods of an operator or a
 #: workflow can be unrelated, and each static pod has its own file.
 REPLICATING_KINDS = frozenset(_POD_SUFFIX_BY_KIND)
+_POD_SUFFIX_PATTERNS = {
+    kind: re.compile(rf"{text}\Z") for kind, text in _POD_SUFFIX_BY_KIND.items()
+}
+# The API server keeps this much of a generateName, and appends five random characters
+# (apiserver, storage/names). Only a StatefulSet names its pods itself.
+_MAX_PREFIX = 58
+_KINDS_WITH_GENERATED_NAMES = sorted(REPLICATING_KINDS - {"StatefulSet"})
+# What the cut can leave of a template's hash or a scheduled minute, such as "-5d8" or "-293".
+_CUT_SUFFIX_BY_KIND = {
+    "Deployment": rf"-{_RANDOM}{{0,10}}$",
+    "Rollout": rf"-{_RANDOM}{{0,10}}$",
+    "CronJob": "-[0-9]{0,8}$",
+}
 
 
 class Owner(NamedTuple):
@@ -98,9 +111,28 @@ def owner_of(metadata: Mapping[str, object]) -> Owner:
 
 def possible_owners(pod_name: str) -> Iterator[Owner]:
     """Yield the workloads that could have generated a pod's name."""
-    for kind, suffix in _POD_SUFFIX_BY_KIND.items():
-        if match := re.search(f"{suffix}$", pod_name):
+    for kind, suffix in _POD_SUFFIX_PATTERNS.items():
+        if match := suffix.search(pod_name):
             yield Owner(kind, pod_name[: match.start()])
+
+
+def owners_of_shortened_name(pod_name: str) -> Iterator[Owner]:
+    """Yield the further workloads that fit a name if it was cut, in the form `as_in_pod_names`."""
+    prefix = pod_name[:_MAX_PREFIX]
+    if not re.fullmatch(f"{_RANDOM}{{5}}", pod_name[_MAX_PREFIX:]):
+        return
+    for kind in _KINDS_WITH_GENERATED_NAMES:
+        yield Owner(kind, prefix)
+    for kind, suffix in _CUT_SUFFIX_BY_KIND.items():
+        if match := re.search(suffix, prefix):
+            yield Owner(kind, prefix[: match.start()])
+
+
+def as_in_pod_names(owner: Owner) -> Owner:
+    """Drop the end of a workload's name that is too long for the names of its pods."""
+    if owner.name and len(owner.name) > _MAX_PREFIX and owner.kind in _KINDS_WITH_GENERATED_NAMES:
+        return Owner(owner.kind, owner.name[:_MAX_PREFIX])
+    return owner
 
 
 def has_random_name(pod: str) -> bool:

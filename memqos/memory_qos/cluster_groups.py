@@ -12,13 +12,14 @@ from memqos.base.wording import format_names
 from memqos.manifests.pod import owner_path, pod_limit
 from memqos.manifests.workload import Workload
 from memqos.memory_qos.cluster_results import FindingGroup, NodeStatus
-from memqos.memory_qos.plan.usage_checks import raise_factor
+from memqos.memory_qos.plan.usage_findings import is_about_working_set, with_other_containers
 from memqos.reporting.advice import edited_fields
 from memqos.reporting.findings import Finding, Note, group_notes
+from memqos.reporting.resize import ResizeChange
 from memqos.reporting.rules import Severity
+from memqos.reporting.rules.memory_qos import USAGE_RULES
 
 
-_FACTOR: Final = "memoryThrottlingFactor"
 _MAX_NAMES: Final = 3
 
 
@@ -28,14 +29,14 @@ def group_findings(
     """Group the findings by workload, starting with the most severe. `workloads` is by node."""
     pods = {item.pod.path: item.pod for on_node in workloads.values() for item in on_node}
 
-    def relevance(member: tuple[str, Finding]) -> tuple[int, int, int]:
+    def relevance(member: tuple[str, Finding]) -> tuple[int, ...]:
         # The example's fix is shown for the whole workload, whose pods can have different limits
         # during a rollout. At equal usage, prefer the lowest limit, as a request below it fits
         # all. Likewise, a GOMEMLIMIT below the lowest memory.high suits every node.
         _, finding = member
         pod = pods.get(finding.pod or "")
         usage, high = finding.evidence.get("anon_bytes", 0), finding.evidence.get("high_bytes", 0)
-        return usage, -high, -pod_limit(pod) if pod else 0
+        return _advised_limit(finding), usage, -high, -pod_limit(pod) if pod else 0
 
     occurrences = defaultdict(list)
     for result in results:
@@ -46,10 +47,8 @@ def group_findings(
             # The fix for one node's configuration can be wrong for another node.
             edits = repr(finding.advice.edits)
             if owner:
-                # Replicas stay in one group although each edit names its own pod. They also do if
-                # their nodes need different factors, because `share_factor` then picks one.
-                fields = edited_fields(finding.advice)
-                edits = _FACTOR if _FACTOR in fields else repr(fields)
+                # Replicas stay in one group although each edit names its own pod.
+                edits = repr(edited_fields(finding.advice))
             key = (owner, finding.container, finding.codes, finding.severity, edits)
             occurrences[key].append((node, finding))
     groups = [
@@ -101,24 +100,45 @@ def _retarget(finding: Finding, workload: str | None) -> Finding:
     return evolve(finding, advice=evolve(finding.advice, steps=tuple(steps)))
 
 
-def share_factor(
-    groups: Sequence[FindingGroup], results: Iterable[NodeStatus]
-) -> tuple[FindingGroup, ...]:
-    """Advise one factor for all nodes, so that the fix for one workload does not undo another."""
-    findings = (finding for result in results for finding in result.report.findings)
-    factor = max(map(_advised_factor, findings), default=0)
+def share_limits(groups: Sequence[FindingGroup]) -> tuple[FindingGroup, ...]:
+    """Advise one limit for a container, although its usage or its node's factor differs by pod."""
+    best: dict[tuple[str | None, str | None], Finding] = {}
+    for group in sorted(groups, key=lambda group: _advised_limit(group.example)):
+        best[group.workload, group.example.container] = group.example
     return tuple(
-        evolve(group, example=evolve(group.example, advice=raise_factor(factor)))
-        if _advised_factor(group.example)
+        evolve(
+            group,
+            example=evolve(
+                group.example, advice=best[group.workload, group.example.container].advice
+            ),
+        )
+        if _advised_limit(group.example)
         else group
         for group in groups
     )
 
 
-def _advised_factor(finding: Finding) -> float:
-    """Return the factor that the fix for a container's usage sets, or 0."""
-    factor = edited_fields(finding.advice).get(_FACTOR) if finding.pod else None
-    return factor if isinstance(factor, float) else 0
+def _advised_limit(finding: Finding) -> int:
+    """Return the limit that the fix for a container's usage sets, or 0."""
+    if finding.rule not in USAGE_RULES:
+        return 0
+    resizes = (item for item in finding.advice.changes if isinstance(item, ResizeChange))
+    return max((item.new_limit for item in resizes if isinstance(item.new_limit, int)), default=0)
+
+
+def merge_working_sets(groups: Sequence[FindingGroup]) -> tuple[FindingGroup, ...]:
+    """Make one finding of all working sets above memory.high."""
+    merged = [group for group in groups if is_about_working_set(group.example)]
+    if not merged:
+        return tuple(groups)
+    first, *others = merged
+    names = [(str(group.workload), group.example.container) for group in others]
+    shown = evolve(first, example=with_other_containers(first.example, names))
+    return tuple(
+        shown if group is first else group
+        for group in groups
+        if group is first or not is_about_working_set(group.example)
+    )
 
 
 def group_unchecked(results: Iterable[NodeStatus]) -> Iterator[Note]:

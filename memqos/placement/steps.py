@@ -10,10 +10,11 @@ from memqos.placement import talos
 from memqos.placement.edits import place_edits
 from memqos.placement.reload import without_repeated_reminder
 from memqos.placement.reservations import place_reservation
-from memqos.placement.settings import place_alternative, place_mistake, place_setting
+from memqos.placement.settings import place_alternative, place_mistake, place_setting, where_to_set
 from memqos.placement.site import Site
+from memqos.placement.syntax import comma_reminder
 from memqos.placement.undo import place_undo
-from memqos.reporting.advice import Advice, ReservationChange, edited_fields
+from memqos.reporting.advice import Advice, ReservationChange, Step, edited_fields, fix
 from memqos.reporting.findings import Finding
 from memqos.reporting.report import Report
 from memqos.reporting.rules.kubelet import GATE_INVALID
@@ -39,8 +40,9 @@ def place_finding(finding: Finding, site: Site) -> Advice:
 def place_advice(advice: Advice, site: Site) -> Advice:
     """Like `place`, for advice that belongs to no finding."""
     is_talos = site.distribution == TALOS
-    if advice.alternative and advice.alternative.settings:
-        advice = evolve(advice, alternative=place_alternative(advice.alternative, site))
+    if (alternative := advice.alternative) and alternative.settings:
+        place_step = _place_alternative_edit if alternative.edit else place_alternative
+        advice = evolve(advice, alternative=place_step(alternative, site))
     if is_talos:
         advice = talos.without_shell(advice.on_talos or advice, site.node)
     advice = place_undo(advice, site)
@@ -52,3 +54,17 @@ def place_advice(advice: Advice, site: Site) -> Advice:
         return advice
     advice = place_edits(advice, site)
     return talos.as_patches(advice) if is_talos else advice
+
+
+def _place_alternative_edit(alternative: Step, site: Site) -> Step | None:
+    """Place an edit as if it were the fix, and put the cautions of that into the one step."""
+    if not site.distribution.can_change(alternative.settings[0]):
+        return None
+    placed = place_advice(fix(alternative.description, Step(edit=alternative.edit)), site)
+    sentences = [placed.explanation, *placed.side_effects]
+    if len(placed.steps) != 1:  # An alternative has no room for a procedure.
+        return Step(" ".join([*sentences, where_to_set(alternative.settings[0], site)]).rstrip())
+    (step,) = placed.steps
+    if step.edit and not step.description:
+        sentences.append(f"Set in {step.edit.target}{comma_reminder(step.edit)}:")
+    return evolve(step, description=" ".join([*sentences, step.description]).rstrip())

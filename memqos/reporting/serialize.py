@@ -29,7 +29,7 @@ def pick(record: object, names: str) -> dict[str, Any]:
 
     `names` lists the attribute names, separated by spaces.
     """
-    return {_camel_case(name): plain(getattr(record, name)) for name in names.split()}
+    return {to_camel_case(name): plain(getattr(record, name)) for name in names.split()}
 
 
 def plain(value: Any, *, camel_case: bool = False) -> Any:
@@ -41,7 +41,7 @@ def plain(value: Any, *, camel_case: bool = False) -> Any:
     if type(value) in _PLAIN_TYPES:
         return value
     if isinstance(value, (dict, Mapping)):  # testing for dict first is faster
-        name = _camel_case if camel_case else str
+        name = to_camel_case if camel_case else str
         return {name(key): plain(item) for key, item in value.items()}
     if isinstance(value, (list, tuple, GeneratorType)):
         return [plain(item) for item in value]
@@ -55,5 +55,6 @@ def plain(value: Any, *, camel_case: bool = False) -> Any:
 
 
 @lru_cache(maxsize=1024)
-def _camel_case(name: str) -> str:
+def to_camel_case(name: str) -> str:
+    """Return the key that JSON has for the name of an attribute."""
     return re.sub("_(.)", lambda match: match[1].upper(), name)

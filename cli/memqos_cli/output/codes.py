@@ -39,6 +39,7 @@ def entry_text(entry: CodeText) -> str:
     return sections(
         heading + paragraph(_plain(entry.meaning)),
         "".join(labeled(label, _plain(text), 12) for label, text in details.items() if text),
+        entry.script,
         _ignore_text(entry),
     )
 

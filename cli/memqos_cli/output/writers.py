@@ -8,12 +8,14 @@ from typing import Final, NamedTuple
 
 from attrs import evolve
 
+from memqos.memory_qos.usage_table import ROW_KEYS
 from memqos.reporting.findings import Location
 from memqos.reporting.missing_inputs import MissingInput
 from memqos.reporting.report import Report, Result
 from memqos_cli.output import document
 from memqos_cli.output.advice import HINTS, distinct_skips
 from memqos_cli.output.model import Output
+from memqos_cli.output.spreadsheet import csv_text
 from memqos_cli.output.terminal import write
 
 
@@ -38,6 +40,11 @@ def _write_document(printout: Printout) -> None:
     output = printout.output
     render = document.render_in_stream if output.is_stream else document.render
     write(render(printout.result.to_dict(output.fail_on), output.format))
+
+
+def _write_csv(printout: Printout) -> None:
+    rows = printout.result.to_dict(printout.output.fail_on).get("workloadUsage", ())
+    write(csv_text(ROW_KEYS, rows))
 
 
 def _write_junit(printout: Printout) -> None:
@@ -83,6 +90,7 @@ def _annotated(printout: Printout) -> Report:
 WRITERS: Final[Mapping[str, Callable[[Printout], None]]] = {
     "json": _write_json,
     "yaml": _write_document,
+    "csv": _write_csv,
     "junit": _write_junit,
     "sarif": _write_sarif,
     "github": _write_github,

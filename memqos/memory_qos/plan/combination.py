@@ -17,6 +17,7 @@ from memqos.manifests.manifest_set import ManifestSet
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.diff import stale_findings
 from memqos.memory_qos.plan.swap_checks import stall_findings
+from memqos.memory_qos.usage_table import join_tables
 from memqos.reporting.findings import Evidence, Finding
 from memqos.reporting.report import Report
 from memqos.reporting.rules.memory_qos import STALE_PROTECTION
@@ -66,6 +67,7 @@ def _combine_values(plans: Mapping[str, Plan]) -> Plan:
         guaranteed_bytes=max(plan.guaranteed_bytes for plan in plans.values()),
         burstable_bytes=max(plan.burstable_bytes for plan in plans.values()),
         pods=tuple(pod for plan in plans.values() for pod in plan.pods),
+        usage_table=join_tables(plan.usage_table for plan in plans.values()),
         changes=None if first.changes is None else tuple(changes),
     )
 

@@ -18,6 +18,7 @@ from memqos.manifests.node import NodeFacts, largest_first
 from memqos.manifests.pod import Pod, node_terms
 from memqos.manifests.workload import Workload
 from memqos.memory_qos.model import Plan
+from memqos.memory_qos.usage_table import join_tables
 from memqos.reporting.findings import Finding, Note, expand_findings
 from memqos.reporting.report import Report
 from memqos.reporting.rules import Severity
@@ -29,13 +30,18 @@ type Planner = Callable[[NodeFacts, Mapping[str, ManifestSet]], Plan]
 
 
 def check_other_nodes(
-    report: Report, nodes: Sequence[NodeFacts], targets: Mapping[str, ManifestSet], plan: Planner
-) -> Report:
-    """Add the problems of `nodes` that the report of the main plan does not have yet."""
+    main: Plan, nodes: Sequence[NodeFacts], targets: Mapping[str, ManifestSet], plan: Planner
+) -> Plan:
+    """Add the problems of `nodes` that the main plan does not have yet, and their usage."""
+    report, usage_table = main.report, main.usage_table
     for node, daemons in _smallest_of_each_kind(nodes, targets):
         narrowed = {name: _only(pods, targets[name]) for name, pods in daemons.items()}
         try:
-            other = plan(node, narrowed).report
+            other_plan = plan(node, narrowed)
+            other, usage_table = (
+                other_plan.report,
+                join_tables([usage_table, other_plan.usage_table]),
+            )
         except InputError as error:  # For example, the node's kubelet is too old for a setting.
             other = Report(unchecked=[Note.from_error(error)])
         known = set(map(_problem, expand_findings(report.findings)))
@@ -50,7 +56,7 @@ def check_other_nodes(
             if note not in report.unchecked
         ]
         report += Report(findings=findings, unchecked=unchecked)
-    return report
+    return evolve(main, report=report, usage_table=usage_table)
 
 
 def _smallest_of_each_kind(

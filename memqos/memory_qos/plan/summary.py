@@ -26,7 +26,7 @@ from memqos.memory_qos.model import (
     PlanChange,
     pod_role,
 )
-from memqos.memory_qos.plan.usage_checks import throttling_targets
+from memqos.memory_qos.plan.throttled import throttling_targets
 
 
 #: The length of each list of containers in a summary.

@@ -14,23 +14,37 @@ from memqos.cgroup.values import parse_flat, parse_size
 from memqos.errors import InputError
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.hierarchy import name_cgroups
+from memqos.memory_qos.usage_table import UsageSource
 from memqos.reporting.findings import Note
 from memqos.reporting.missing_inputs import MissingInput
 
 
 class Usage(NamedTuple):
-    """One reading of a cgroup's memory, in bytes.
+    """The memory that a cgroup uses, in bytes.
 
     Attributes:
         total_bytes: memory.current, which includes page cache.
         anon_bytes: The part that the kernel can reclaim only by swapping.
         possible_tmpfs_bytes: A further part that is either active page cache, or tmpfs and shared
-            memory. Only the Summary API does not tell them apart.
+            memory. The Summary API and Prometheus do not tell them apart.
     """
 
     total_bytes: int
     anon_bytes: int
     possible_tmpfs_bytes: int = 0
+
+    @property
+    def working_set_bytes(self) -> int:
+        """The most that the kernel may be unable to reclaim without swap."""
+        return self.anon_bytes + self.possible_tmpfs_bytes
+
+
+class Sample(NamedTuple):
+    """A reading or a peak of a container, and the name of the pod that it is from."""
+
+    usage: Usage
+    source: UsageSource
+    pod: str
 
 
 @frozen(kw_only=True)
@@ -110,13 +124,22 @@ def _summary_usage(memory: Mapping[str, Any]) -> Usage | None:
     total, anon = memory.get("usageBytes"), memory.get("rssBytes")
     if not total or anon is None:  # kubelet reports zeros for a container without statistics.
         return None
-    # The working set leaves out only inactive page cache, which tmpfs never is.
     working_set = memory.get("workingSetBytes", total)
     if not all(
         type(size) is int and 0 <= size <= MAX_INT64 for size in (total, anon, working_set)
     ):
         raise ValueError
-    return Usage(total, anon, max(0, working_set - anon))
+    return usage_between(anon, working_set)._replace(total_bytes=total)
+
+
+def usage_between(rss: int, working_set: int) -> Usage:
+    """Derive a container's usage from the two sizes that cAdvisor reports.
+
+    The working set leaves out only inactive page cache, which tmpfs never is. rss can be larger,
+    because it still counts the pages that a program has released with MADV_FREE.
+    """
+    anon = min(rss, working_set)
+    return Usage(working_set, anon, working_set - anon)
 
 
 def unread_usage(files: Collection[str]) -> tuple[Note, ...]:

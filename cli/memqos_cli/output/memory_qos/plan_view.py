@@ -40,11 +40,11 @@ from memqos_cli.output.memory_qos.plan_tables import (
 from memqos_cli.output.memory_qos.preview import (
     behavior_text,
     proposed_version,
+    protected_usage_text,
     upgrade_text,
-    usage_table,
-    usage_text,
 )
 from memqos_cli.output.memory_qos.state import state_text, version_sentence, version_text
+from memqos_cli.output.memory_qos.usage import has_usage_rows, usage_tables
 from memqos_cli.output.model import CI_FORMATS, Output
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import note
@@ -81,7 +81,10 @@ def plan_view(
     """
     if not plan.has_values:  # kubelet rejects the configuration.
         return PlanView()
-    if output.format == "text" and not has_config and _sets_only_limits(plan):
+    if _has_peaks_as_answer(plan, output) and plan.summary is None:
+        return _peaks_view(plan, workloads, output)
+    is_default = not has_config and _sets_only_limits(plan) and plan.usage_table is None
+    if output.format == "text" and is_default:
         return _limits_view(plan, workloads, output, is_brief=is_brief)
     if lists_values(plan, output):
         return _full_view(plan, workloads, output, is_brief=is_brief)
@@ -103,6 +106,22 @@ def has_unknown_high(plan: Plan) -> bool:
 def lists_values(plan: Plan, output: Output) -> bool:
     """Return whether to list every value. By default, a comparison is only summarized."""
     return plan.summary is None or output.verbose or output.format != "text"
+
+
+def _has_peaks_as_answer(plan: Plan, output: Output) -> bool:
+    has_peaks = plan.usage_table is not None and plan.usage_table.period is not None
+    return has_peaks and output.format == "text" and not output.verbose
+
+
+def _peaks_view(plan: Plan, workloads: Mapping[str, str], output: Output) -> PlanView:
+    """Show the peaks in place of the values, of which their table has the important ones."""
+    return PlanView(
+        header=_plan_state_text(plan),
+        body=_overview(plan, workloads, output),
+        background=_preview_hint(plan, output),
+        names_version=True,
+        omits_table=True,
+    )
 
 
 def _sets_only_limits(plan: Plan) -> bool:
@@ -181,7 +200,11 @@ def _full_view(
 
 
 def _overview(plan: Plan, workloads: Mapping[str, str], output: Output) -> str:
-    return sections(_comparison_text(plan, workloads), _usage_section(plan, wide=output.is_wide))
+    return sections(
+        _comparison_text(plan, workloads),
+        usage_tables(plan.usage_table, output),
+        protected_usage_text([plan.usage] if plan.usage else []),
+    )
 
 
 def _comparison_text(plan: Plan, workloads: Mapping[str, str]) -> str:
@@ -192,15 +215,7 @@ def _comparison_text(plan: Plan, workloads: Mapping[str, str]) -> str:
         upgrade_text(plan.report, proposed_version([plan.behavior])),
         largest_min_text(plan, workloads),
         # Measured usage is a better guide than the request.
-        "" if plan.usage else least_room_text(plan, workloads),
-    )
-
-
-def _usage_section(plan: Plan, *, wide: bool) -> str:
-    if plan.usage is None:
-        return ""
-    return sections(
-        usage_table(plan.usage, wide=wide), usage_text([plan.usage], plan.usage.suggested_factor)
+        "" if has_usage_rows(plan.usage_table) else least_room_text(plan, workloads),
     )
 
 

@@ -14,7 +14,7 @@ from memqos.memory_qos.plan.comparison import compare_plans
 from memqos.memory_qos.plan.pipeline import plan_cgroups
 from memqos.memory_qos.plan.planner import draft_plan
 from memqos.reporting.rules import Severity
-from memqos.reporting.rules.memory_qos import PLAN
+from memqos.reporting.rules.memory_qos import PLAN, USAGE_RULES
 from tests.support.memory_qos.plans import (
     CASES,
     CHANGES,
@@ -265,7 +265,7 @@ def test_rejected_configuration_yields_errors_and_no_cgroups(
 
 def test_every_plan_code_has_a_test_case() -> None:
     refused = {code for _, codes in REFUSED for code in codes}
-    measured = {"would-stall", "near-memory-high", "cache-above-high"}  # in test_usage.py
+    measured = {rule.code for rule in USAGE_RULES}  # See test_usage.py and test_peaks.py.
     workload_codes = {"invalid-workload", "unknown-resources-field"}  # See test_workloads.py.
     # See tests/adapters/repository.
     workload_codes |= {"invalid-ignore", "not-checked", "not-rendered", "unread-value"}

@@ -7,8 +7,9 @@ import pytest
 from attrs import evolve
 
 from memqos.memory_qos.model import Plan, UsagePreview
+from memqos.memory_qos.plan.throttled import throttling_targets
 from memqos.memory_qos.plan.usage import NodeUsage, Usage
-from memqos.memory_qos.plan.usage_checks import NO_TMPFS, preview_usage, throttling_targets
+from memqos.memory_qos.plan.usage_checks import NO_TMPFS, preview_usage
 from tests.support.memory_qos.plans import (
     DRA,
     GUARANTEED,

@@ -1,0 +1,29 @@
+"""Read the file in which a user has saved the peak usage of containers."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from memqos.adapters.fs.files import TooLargeError
+from memqos.adapters.fs.inputs import read_input
+from memqos.errors import HostIOError
+from memqos.memory_qos.plan.peaks import Peaks, parse_peaks
+
+
+# A week of 5,000 containers takes about 7 MB.
+_MAX_BYTES: Final = 128 * 1024 * 1024
+
+
+def read_peaks(path: str) -> Peaks:
+    """Read a saved response of Prometheus; ``-`` is standard input.
+
+    Raises:
+        HostIOError: The file cannot be read, or is too large.
+        InputError: See `parse_peaks`.
+    """
+    try:
+        text = read_input(path, limit=_MAX_BYTES).decode("utf-8", "replace")
+    except TooLargeError as error:
+        message = f"the peaks take more than {_MAX_BYTES} bytes; select namespaces in the query"
+        raise HostIOError(error.path, message) from None
+    return parse_peaks(text, path)

@@ -1,0 +1,331 @@
+"""Judge a container's usage by its planned memory.high and its limit, and give it one fix.
+
+The kernel reclaims page cache above memory.high. It cannot reclaim anonymous memory without swap,
+so it slows the container down instead. A reading and a peak are judged alike, and the worse
+result counts.
+
+Source: ``mem_cgroup_handle_over_high`` in the kernel's ``mm/memcontrol.c``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from enum import IntEnum, auto
+from math import ceil
+from typing import Final, NamedTuple
+
+from attrs import evolve
+
+from memqos.base.quantity import MIB, format_bytes
+from memqos.base.subjects import Subject
+from memqos.base.wording import counted, format_names
+from memqos.manifests.pod import to_bytes
+from memqos.memory_qos.model import Plan
+from memqos.memory_qos.plan.pod_edits import KEEP_REQUEST, container_ref, pin_requests, resize
+from memqos.memory_qos.plan.throttled import Target, limit_for_high, with_headroom
+from memqos.memory_qos.plan.usage import Sample
+from memqos.memory_qos.usage_table import HEADROOM, UsageSource, UsageTable
+from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Edit, Step, fix, no_action
+from memqos.reporting.findings import Evidence, Finding
+from memqos.reporting.resize import RAISE_LIMIT_ALONE
+from memqos.reporting.rules import Severity
+from memqos.reporting.rules import memory_qos as rules
+
+
+_FACTOR: Final = "memoryThrottlingFactor"
+_IGNORE_RULE: Final = (
+    "ignore:",
+    f"  - code: {rules.CACHE_ABOVE_HIGH.code}",
+    "    reason: These containers use page cache, not shared memory.",
+)
+_CHECK_SHARED_MEMORY: Final = evolve(
+    fix(
+        "Read shmem in /sys/fs/cgroup/memory.stat of each such container. If that and its "
+        "anonymous memory together come near memory.high, raise its limit.",
+        changes=[RAISE_LIMIT_ALONE],
+    ),
+    steps=(
+        Step(
+            f"Otherwise, accept this finding in .memqos.yaml: {' '.join(_IGNORE_RULE)}",
+            script=_IGNORE_RULE,
+        ),
+    ),
+)
+_PASS_ONE_ENVIRONMENT: Final = fix(
+    "Pass only the manifests of one environment, the one that the peaks are from."
+)
+_DEFINED_TWICE: Final = (
+    "The input also defines this workload with other sizes, so the peak may not be from this "
+    "definition."
+)
+_IS_MINIMUM: Final = (
+    "This size is a minimum, because the old limit may have capped the usage. A heap that follows "
+    "the limit will grow with it."
+)
+
+
+class Measured(NamedTuple):
+    """A container with its samples. See `ContainerPeaks` for `has_ambiguous_peaks`."""
+
+    target: Target
+    samples: Sequence[Sample]
+    has_ambiguous_peaks: bool
+
+    @property
+    def largest(self) -> Sample:
+        """The sample with the most anonymous memory."""
+        return max(self.samples, key=lambda sample: sample.usage.anon_bytes)
+
+    @property
+    def working_set_bytes(self) -> int:
+        """The largest working set."""
+        return max(sample.usage.working_set_bytes for sample in self.samples)
+
+
+class _Risk(IntEnum):
+    """What a sample shows, from the mildest to the worst."""
+
+    NONE = auto()
+    WORKING_SET_ABOVE_LIMIT = auto()
+    NEAR_LIMIT = auto()
+    NEAR_HIGH = auto()
+    SWAPS = auto()
+    STALLS_IF_SAME_DEFINITION = auto()
+    ABOVE_LIMIT = auto()
+    STALLS = auto()
+
+
+def usage_findings(plan: Plan, replicas: Sequence[Measured]) -> Iterator[Finding]:
+    """Check one container in the pods of one workload, which all get the same new limit."""
+    new_limit = None
+    for item in replicas:
+        risk, sample = _worst_risk(item)
+        if risk is not _Risk.NONE:
+            new_limit = new_limit or max(_needed_limit(plan, each) for each in replicas)
+            yield _risk_finding(item, risk, sample, new_limit)
+        if risk <= _Risk.SWAPS:
+            yield from _cache_findings(item, has_other_finding=risk is not _Risk.NONE)
+
+
+def _worst_risk(item: Measured) -> tuple[_Risk, Sample]:
+    risks = ((_risk_of(item, sample), sample) for sample in item.samples)
+    return max(risks, key=lambda pair: (pair[0], pair[1].usage.anon_bytes))
+
+
+def _risk_of(item: Measured, sample: Sample) -> _Risk:
+    high, limit = item.target.high, item.target.own_limit
+    anon = sample.usage.anon_bytes
+    if limit and anon > limit:
+        return _Risk.ABOVE_LIMIT
+    if high and anon > high + item.target.swap:
+        return _Risk.STALLS_IF_SAME_DEFINITION if _is_ambiguous(item, sample) else _Risk.STALLS
+    if high and with_headroom(anon) > high:
+        return _Risk.SWAPS if anon > high else _Risk.NEAR_HIGH
+    if limit and _is_near(anon, limit):
+        return _Risk.NEAR_LIMIT
+    # With throttling, this working set also passes memory.high, and so has a finding.
+    if limit and not high and sample.usage.working_set_bytes > limit:
+        return _Risk.WORKING_SET_ABOVE_LIMIT
+    return _Risk.NONE
+
+
+def _is_near(usage: int, limit: int) -> bool:
+    return usage > limit * (1 - HEADROOM)
+
+
+def _is_ambiguous(item: Measured, sample: Sample) -> bool:
+    return item.has_ambiguous_peaks and sample.source is UsageSource.PEAK
+
+
+def _needed_limit(plan: Plan, item: Measured) -> int:
+    """Return the lowest limit at which none of a container's samples has a finding."""
+    anon, working_set = item.largest.usage.anon_bytes, item.working_set_bytes
+    limit = ceil(max(anon / (1 - HEADROOM), working_set) / MIB) * MIB
+    if not plan.config.throttles:
+        return limit
+    high = max(with_headroom(anon), working_set)
+    return max(limit, limit_for_high(plan, item.target.request, high))
+
+
+def _risk_finding(item: Measured, risk: _Risk, sample: Sample, new_limit: int) -> Finding:
+    target = item.target
+    is_in_doubt = risk in (_Risk.ABOVE_LIMIT, _Risk.STALLS_IF_SAME_DEFINITION)
+    message = _risk_message(target, risk, sample)
+    if _is_ambiguous(item, sample):
+        message += f" {_DEFINED_TWICE}"
+    if is_in_doubt and _is_ambiguous(item, sample):
+        advice = _PASS_ONE_ENVIRONMENT
+    else:
+        advice = _make_room(item, new_limit)
+
+    rule = rules.NEAR_MEMORY_LIMIT
+    if risk in (_Risk.STALLS, _Risk.STALLS_IF_SAME_DEFINITION):
+        rule = rules.WOULD_STALL
+    elif risk in (_Risk.NEAR_HIGH, _Risk.SWAPS):
+        rule = rules.NEAR_MEMORY_HIGH
+    finding = Finding(
+        rule=rule,
+        message=message,
+        pod=target.pod.path,
+        container=target.cgroup.container,
+        evidence=_evidence(target, sample),
+        advice=advice,
+    )
+    if risk is _Risk.STALLS_IF_SAME_DEFINITION:
+        return _left_open(finding, "might stall at its planned memory.high")
+    if risk is _Risk.ABOVE_LIMIT:
+        return _left_open(finding, "has used more than its memory limit")
+    return finding
+
+
+def _left_open(finding: Finding, predicate: str) -> Finding:
+    return evolve(
+        finding,
+        severity=Severity.WARNING,
+        leaves_open=True,
+        summary=f"a container {predicate}",
+        predicate=predicate,
+    )
+
+
+def _risk_message(target: Target, risk: _Risk, sample: Sample) -> str:
+    used, high, limit = sample.usage.anon_bytes, target.high or 0, target.own_limit or 0
+    anon = f"Anonymous memory ({_size_and_origin(used, sample)})"
+    planned = f"the planned memory.high ({format_bytes(high)})"
+    match risk:
+        case _Risk.STALLS | _Risk.STALLS_IF_SAME_DEFINITION:
+            swap = f"only {format_bytes(target.swap)} can" if target.swap else "it cannot"
+            return f"{anon} exceeds {planned}, and {swap} be swapped. The container would stall."
+        case _Risk.SWAPS:
+            return f"{anon} exceeds {planned}, so the container would swap."
+        case _Risk.NEAR_HIGH:
+            return (
+                f"{anon} is only {format_bytes(high - used)} below {planned}. If it grows past "
+                "that value, the container will stall or swap."
+            )
+        case _Risk.ABOVE_LIMIT:
+            return (
+                f"{anon} exceeds the limit ({format_bytes(limit)}). The container will be "
+                "OOM-killed, unless it uses less under a lower limit, as a JVM can."
+            )
+        case _Risk.NEAR_LIMIT:
+            return (
+                f"{anon} is within {HEADROOM:.0%} of the limit ({format_bytes(limit)}). If it "
+                "reaches the limit, the container can be OOM-killed."
+            )
+        case _:
+            return (
+                f"The working set ({_size_and_origin(sample.usage.working_set_bytes, sample)}) "
+                f"exceeds the limit ({format_bytes(limit)}). If it is mostly tmpfs or shared "
+                "memory instead of page cache, the container can be OOM-killed."
+            )
+
+
+def _size_and_origin(size: int, sample: Sample) -> str:
+    origin = "at its peak in" if sample.source is UsageSource.PEAK else "in one reading of"
+    return f"{format_bytes(size)} {origin} pod {sample.pod}"
+
+
+def _evidence(target: Target, sample: Sample) -> Evidence:
+    evidence = Evidence(anon_bytes=sample.usage.anon_bytes)
+    if target.high:
+        evidence["high_bytes"] = target.high
+    if target.own_limit:
+        evidence["limit_bytes"] = target.own_limit
+    return evidence
+
+
+def _make_room(item: Measured, new_limit: int) -> Advice:
+    target = item.target
+    if target.own_limit is None:
+        return fix(
+            "Move the pod to a larger node, because the memory.high of a container without a "
+            "limit follows the node's size."
+        )
+    container = container_ref(target.container)
+    changes = [evolve(RAISE_LIMIT_ALONE, container=container, new_limit=new_limit)]
+    pod_limit = to_bytes(target.pod.limits.memory) if target.pod.limits else 0
+    if container and 0 < pod_limit < new_limit:  # A container's limit must not exceed the pod's.
+        changes.append(evolve(RAISE_LIMIT_ALONE, new_limit=new_limit))
+    changes = list(pin_requests(target.pod, changes))
+
+    sentences = ["Raise the limit."]
+    usage = item.working_set_bytes
+    if usage <= target.own_limit and _is_near(usage, target.own_limit):
+        sentences.append(_IS_MINIMUM)
+    if any(change.pins_request for change in changes):
+        sentences.append(KEEP_REQUEST)
+    return resize(target.pod, " ".join(sentences), *changes)
+
+
+def _cache_findings(item: Measured, *, has_other_finding: bool) -> Iterator[Finding]:
+    """Report a container that passes memory.high only with memory that is not anonymous."""
+    target = item.target
+    if target.high is None:
+        return
+    planned = f"the planned memory.high ({format_bytes(target.high)})"
+    sample = max(item.samples, key=lambda sample: sample.usage.working_set_bytes)
+    if sample.usage.working_set_bytes > target.high + target.swap:
+        finding = Finding(
+            rule=rules.CACHE_ABOVE_HIGH,
+            message=(
+                f"The working set ({_size_and_origin(sample.usage.working_set_bytes, sample)}) "
+                f"exceeds {planned}. kubelet does not report whether "
+                f"{format_bytes(sample.usage.possible_tmpfs_bytes)} of it is page cache, or tmpfs "
+                "and shared memory, with which the container would stall."
+            ),
+            pod=target.pod.path,
+            container=target.cgroup.container,
+            evidence=_evidence(target, sample),
+            advice=_CHECK_SHARED_MEMORY,
+        )
+        yield evolve(
+            _left_open(finding, "would stall if its cache is tmpfs"),
+            summary="memqos cannot tell whether a container would stall",
+        )
+        return
+    sample = max(item.samples, key=lambda sample: sample.usage.total_bytes)
+    if sample.usage.total_bytes > target.high and not has_other_finding:
+        yield Finding(
+            rule=rules.CACHE_ABOVE_HIGH,
+            message=f"Usage ({_size_and_origin(sample.usage.total_bytes, sample)}) exceeds "
+            f"{planned} only because of page cache.",
+            pod=target.pod.path,
+            container=target.cgroup.container,
+            evidence=_evidence(target, sample),
+            advice=no_action("The kernel reclaims page cache."),
+        )
+
+
+def offer_factor(finding: Finding, table: UsageTable | None) -> Finding:
+    """Offer the factor that suits all containers, as the one alternative to all higher limits."""
+    if finding.rule not in (rules.WOULD_STALL, rules.NEAR_MEMORY_HIGH) or finding.is_open:
+        return finding
+    if table is None or table.suggested_factor is None:
+        return finding
+    alternative = Step(
+        "To keep all limits as they are, raise the factor instead. Running containers will keep "
+        "their old memory.high until they restart.",
+        edit=Edit(KUBELET_CONFIGURATION, {_FACTOR: table.suggested_factor}),
+        settings=(_FACTOR,),
+    )
+    return evolve(finding, advice=evolve(finding.advice, alternative=alternative))
+
+
+def is_about_working_set(finding: Finding) -> bool:
+    """Return whether a finding says that a container's working set alone passes memory.high."""
+    return finding.rule is rules.CACHE_ABOVE_HIGH and finding.is_open
+
+
+def with_other_containers(finding: Finding, others: Sequence[tuple[str, str | None]]) -> Finding:
+    """Let a finding about a working set stand for other workloads and their containers too."""
+    if not others:
+        return finding
+    names = [container_label(workload, container) for workload, container in others]
+    more = f"The same goes for {counted(len(names), 'more container')}: {format_names(names)}."
+    return evolve(finding, message=f"{finding.message} {more}")
+
+
+def container_label(workload: str, container: str | None) -> str:
+    """Name a container in a list, as in ``shop/web (app)``."""
+    return f"{Subject.parse(workload).without_kind} ({container or 'whole pod'})"
