@@ -13,6 +13,16 @@ from memqos.formats.fields import lookup
 
 _MAX_LIST_DEPTH = 10
 _CLUSTER_METADATA = ("uid", "ownerReferences")
+_SECRET_KEYS = {
+    "apiVersion",
+    "kind",
+    "metadata",
+    "data",
+    "stringData",
+    "type",
+    "immutable",
+    "sops",
+}
 # The command that renders a Compose file, a Helm release or chart values, by top-level key.
 _RENDER_COMMANDS = {
     "services": "kompose convert --stdout",
@@ -102,12 +112,24 @@ def _looks_like_object(data: object) -> bool:
         return False
     if fields.is_ciphertext(data.get("kind")):
         # kubectl applies the items of any kind, so a made-up ciphertext must not hide them.
-        return "items" in data and is_manifest(data["items"])
+        return _has_keys_of_pod_or_policy(data) or is_manifest(data.get("items"))
     if isinstance(data.get("kind"), str):
         return bool(data.keys() & {"apiVersion", "metadata", "spec", "items"})
     if "apiVersion" in data:
         return "spec" in data or "items" in data
     return _infer_kind(data) is not None
+
+
+def _has_keys_of_pod_or_policy(data: Mapping[str, object]) -> bool:
+    is_policy = any(lookup(data, "spec", key) for key in ("limits", "hard"))
+    return is_policy or "containers" in fields.strings_in(data)
+
+
+def is_secret(data: object) -> bool:
+    """Return whether an object is a Secret. If SOPS has encrypted its kind, the keys decide."""
+    if isinstance(data, dict) and fields.is_ciphertext(data.get("kind")):
+        return data.keys() <= _SECRET_KEYS and not data.keys().isdisjoint(("data", "stringData"))
+    return lookup(data, "kind") == "Secret"
 
 
 def _children(data: object, path: str) -> dict[str, object] | None:
@@ -158,6 +180,8 @@ def _parse_object(data: object, path: str) -> APIObject:
         fix = f"pass the output of '{next(commands, 'kubectl get -o yaml')}'"
         raise InputError(f"not a Kubernetes object: {problem}; {fix}", path=path)
     if fields.is_ciphertext(kind):
+        if is_secret(body):
+            return APIObject("Secret", "", body, path)
         raise EncryptedError("the object is encrypted", path=path)
     kind = fields.string(kind, f"{path}.kind")
     version = body.get("apiVersion")

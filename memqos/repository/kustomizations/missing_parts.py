@@ -13,7 +13,8 @@ from typing import Any
 
 from attrs import frozen
 
-from memqos.formats.fields import list_at, lookup, text_at
+from memqos.formats.fields import is_ciphertext, list_at, lookup, text_at
+from memqos.manifests.objects import is_secret
 from memqos.repository.kustomizations.fields import is_remote, key_in
 
 
@@ -120,7 +121,7 @@ def ksops_secrets(
     configs: Sequence[object], objects: Sequence[object]
 ) -> list[MissingPart] | None:
     """Return what KSOPS generates, or None unless the objects in its files are plainly Secrets."""
-    if not all(lookup(item, "kind") == "Secret" and not lookup(item, "items") for item in objects):
+    if not all(is_secret(item) and not lookup(item, "items") for item in objects):
         return None
     generated = [item for config in configs for item in list_at(config, "secretFrom")]
     return list(map(_secret_of, (*objects, *generated)))
@@ -129,6 +130,7 @@ def ksops_secrets(
 def _secret_of(secret: object) -> MissingPart:
     behavior = lookup(secret, "metadata", "annotations", "kustomize.config.k8s.io/behavior")
     name = text_at(secret, "metadata", "name")
+    name = "" if is_ciphertext(name) else name  # It can then be any Secret.
     return MissingPart("", "Secret", name, overrides=behavior not in (None, "create"))
 
 
