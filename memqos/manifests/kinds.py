@@ -79,17 +79,6 @@ _GROUPS_WITHOUT_PODS = frozenset(
         "storage.k8s.io",
     }
 )
-# Text that suggests a pod, such as "initContainers:", "podTemplate:" or "{{ .Memory }}".
-_POD_WORDS = re.compile(
-    rb"""containers|memory|helmrelease|(?:pod|job)[ _-]?(?:template|spec)|\btemplate["']? *:""",
-    re.IGNORECASE,
-)
-# An action of a template, even an unclosed one: {{ tpl .A . }}, {% include "a" %} or ${KIND}.
-_ACTION = re.compile(rb"(?:\{[{%]|<%).*?(?:\}\}|%[}>]|\Z)|[$%]\{[^}]*", re.DOTALL)
-# These functions insert text from elsewhere, which can be a whole pod.
-_INSERTION = re.compile(rb"\b(?:include|template|tpl|toYaml)\b")
-# Captures the text before the key, and the kind: "- " and "Pod" in "- kind: Pod".
-_KIND_LINE = re.compile(rb"""^([^#\n]*?)\bkind["']? *: *["']?([^\s"',]*)""", re.MULTILINE)
 
 
 def is_supported(kind: str, group: str | None) -> bool:
@@ -126,18 +115,3 @@ def resembles_manifest(content: bytes, *, has_json_comment: bool = False) -> boo
         re.search(rb"""(?m)^(?![ \t]*#).*?\b(?:apiVersion|kind|containers)["']?[ \t]*:""", content)
         is not None
     )
-
-
-def may_render_pods(template: bytes) -> bool:
-    """Return whether the output of a template could have a pod, or a memory request or limit."""
-    if _POD_WORDS.search(template) or any(map(_INSERTION.search, _ACTION.findall(template))):
-        return True
-    kinds = (kind for text in template.split(b"\n---") for kind in _own_kinds(text))
-    return any(kind in WORKLOAD_KINDS or not kind.isalnum() for kind in kinds)
-
-
-def _own_kinds(document: bytes) -> list[str]:
-    """Return the kind of a document or its items, without references such as scaleTargetRef."""
-    found = [(len(start), kind.decode("latin-1")) for start, kind in _KIND_LINE.findall(document)]
-    top, top_kind = min(found, default=(0, ""))
-    return [kind for column, kind in found if column == top or top_kind.endswith("List")]

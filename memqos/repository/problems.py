@@ -88,6 +88,7 @@ class Problem(NamedTuple):
         has_secrets: See `Route.has_secrets`.
         invalid_value: The value at fault, if only one object of a target has the problem.
         exclusions: The files that the user can exclude to end it.
+        is_harmless: Whether what could not be read of that file has no pod, policy or size.
     """
 
     cause: Cause
@@ -99,6 +100,7 @@ class Problem(NamedTuple):
     has_secrets: bool = False
     invalid_value: InvalidValue | None = None
     exclusions: tuple[str, ...] = ()
+    is_harmless: bool = False
 
     @classmethod
     def of(cls, cause: Cause, detail: str, subject: Identity | None = None) -> Problem:

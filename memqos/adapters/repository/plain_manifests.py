@@ -16,14 +16,16 @@ from functools import partial
 from attrs import evolve
 
 from memqos.adapters.fs.files import read_file
-from memqos.adapters.manifests import cannot_render_pods, found_entries, named_entries
+from memqos.adapters.manifests import found_entries, found_text, named_entries
 from memqos.adapters.repository.boundary import repository_root, require_inside
 from memqos.adapters.repository.discovery import Search
 from memqos.adapters.repository.unread_files import kubelet_drop_ins
 from memqos.errors import InputError, MemqosError, YAMLSyntaxError
 from memqos.formats.fields import lookup
+from memqos.manifests.gitops import DEPLOYER_NAMES, HELM_RELEASE
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.reader import Entry, Role
+from memqos.manifests.template_syntax import is_template_error
 from memqos.manifests.unknown_input import with_hint_for_values
 from memqos.repository.files.omissions import Omissions
 from memqos.repository.kustomizations.fields import is_leftover_patch
@@ -33,6 +35,7 @@ from memqos.repository.releases.model import Declaration, Provenance, Route
 from memqos.repository.report.gaps import lfs_pointer, unusable_hidden_file
 from memqos.repository.search.file_roles import FileRole, is_pointer_to_yaml, names_no_container
 from memqos.repository.search.inventory import Inventory, SkipReason
+from memqos.repository.search.unread_text import is_harmless_yaml, split_after_document
 
 
 #: The kinds that change the requests and limits of other objects.
@@ -132,17 +135,26 @@ class PlainReader:
 
     def _found_entries(self) -> Iterator[Entry]:
         for file, root in self.inventory.files.items():
+            last_line = 0  # where the last document that was read starts
             try:
-                yield from self._found_file_entries(file, root)
+                for entry in self._found_file_entries(file, root):
+                    last_line = max(last_line, entry.document.line or 0)
+                    yield entry
             except MemqosError as error:
-                self._record_failure(file, error)
+                text = self._text_of(file)
+                rest = split_after_document(text, last_line)[1] if text and last_line else text
+                self._record_failure(file, error, rest)
 
     def handle_error(self, entry: Entry, error: InputError) -> None:
         """Raise the error of an entry from a named file, or record that of any other."""
         is_named = entry.role is Role.OBJECTS  # `entries` gives found files other roles.
         if is_named:
             raise with_hint_for_values(error, entry.document, entry.source) from None
-        self._record_failure(entry.source, error)
+        text = self._text_of(entry.source)
+        # A kind such as "Deploymnet" or "LimitRang" does not show what the object is.
+        is_misspelled = (error.path or "").endswith(".kind") and not is_template_error(error)
+        own = text and split_after_document(text, entry.document.line or 1)[0]
+        self._record_failure(entry.source, error, None if is_misspelled else own)
 
     def _search_directory(self, directory: str) -> Iterator[Entry]:
         for kustomization in self._search.add_directory(directory):
@@ -197,27 +209,37 @@ class PlainReader:
             bool(self.inventory.claimed) and is_leftover_patch(data) and names_no_container(data)
         )
 
-    def _record_failure(self, file: str, error: MemqosError) -> None:
-        """Record an error in a found file. A template without pods is only counted as skipped.
+    def _text_of(self, file: str) -> str | None:
+        """Return None if a file cannot be read, or is a link that leaves the repository."""
+        with suppress(MemqosError):
+            _refuse_link_to_outside(file, self.inventory.files.get(file, file))
+            return found_text(file)
+        return None
 
-        So is a file without pods that is no YAML, beside a kustomization that does not list it.
+    def _record_failure(self, file: str, error: MemqosError, unread: str | None) -> None:
+        """Record an error that has kept the text `unread` of a found file from being checked.
+
+        A harmless template is only counted as skipped, even if its folder is deployed. So is a
+        harmless file that is no YAML, beside a kustomization that does not list it.
 
         Hidden directories also have the snippets and settings of tools, so a file there is treated
         alike, and a baseline can accept its error.
         """
         failure = file_problem(file, error)
         is_template = failure.subject is not None
-        # A link can lead out of the repository, and must then not be read.
         is_hidden = file in self.inventory.hidden_files and not os.path.islink(file)
         is_unlisted = self.inventory.role_of(file) is FileRole.UNLISTED
         is_unused = is_unlisted and isinstance(error, YAMLSyntaxError)
         may_skip = (is_template or is_hidden or is_unused) and not self._options.strict
-        if may_skip and cannot_render_pods(file):
+        if may_skip and is_harmless_yaml(self._text_of(file), [HELM_RELEASE]):
             self.inventory.omissions.documents.append(file)
         elif is_hidden and not is_template:
             self.inventory.gaps.append(unusable_hidden_file(file, error))
         else:
-            self.inventory.problems.append(failure)
+            # The deployers in a template that nothing uses are scope, as with other extensions.
+            is_scaffold = is_template and not self.inventory.options.must_render
+            is_harmless = is_harmless_yaml(unread, () if is_scaffold else DEPLOYER_NAMES)
+            self.inventory.problems.append(failure._replace(is_harmless=is_harmless))
 
 
 def _copy_of(inventory: Inventory) -> Inventory:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
 from memqos.errors import InputError
 from memqos.formats.documents import Document
-from memqos.formats.fields import lookup
+from memqos.formats.fields import lookup, strings_in
 from memqos.manifests.kinds import DATA_KINDS
 from memqos.manifests.objects import APIObject, iterate_objects
 from memqos.repository.releases import argo, flux, flux_folders
@@ -27,6 +27,8 @@ FOLDER_GROUPS = {deployer.kind.partition(".")[2] for deployer in _ALL if deploye
 _GROUPS = {kind.partition(".")[2] for kind in _KINDS} - {""}
 # Captures "Application" in the line "kind: Application".
 _KIND_LINE = re.compile(r"""(?m)^ *kind: *["']?(\w+)""")
+# Captures "web-values" in "name: web-values".
+_NAME_FIELD = re.compile(r"""\bname: *["']?([\w.-]+)""")
 
 
 def declarations_in(document: Document, provenance: Provenance) -> Iterator[Declaration]:
@@ -62,6 +64,14 @@ def may_declare_release(template: str) -> bool:
     """Return whether a chart's template has a line such as ``kind: Application``."""
     kinds = set(_KIND_LINE.findall(template))
     return any(kind.partition(".")[0] in kinds for kind in DEPLOYERS)
+
+
+def may_be_referenced(text: str, declarations: Iterable[Declaration]) -> bool:
+    """Return whether unparsed text can have a source, a ConfigMap or a Secret of a deployer."""
+    if _NAMES.isdisjoint(_KIND_LINE.findall(text)):
+        return False
+    specs = [item.body.get("spec") for item in declarations if item.qualified_kind in DEPLOYERS]
+    return not set(_NAME_FIELD.findall(text)).isdisjoint(strings_in(specs))
 
 
 def names_release_api(text: str) -> bool:

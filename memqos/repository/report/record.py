@@ -35,6 +35,7 @@ _SKIPPED = {
     SkipReason.LIBRARY_CHART: ("library", "chart"),
     SkipReason.UNUSED_COMPONENT: ("unused", "component"),
     SkipReason.UNUSED_PATCH: ("unused patch", "document"),
+    SkipReason.UNREADABLE: ("unreadable", "file"),
 }
 # What was not rendered by itself. Even quiet output names these, unless they are routine.
 _NOT_BY_ITSELF = {

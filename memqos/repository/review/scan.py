@@ -37,6 +37,7 @@ from memqos.repository.review.destinations import (
     with_destinations,
 )
 from memqos.repository.review.exclusions import problems_with_exclusions
+from memqos.repository.review.harmless_files import without_harmless_files
 from memqos.repository.review.other_repositories import (
     PassedFolders,
     gaps_in_passed_folders,
@@ -106,6 +107,7 @@ def review(state: Rendering, checks: Checks, facts: Facts) -> Scan:
     """Return the result of a scan."""
     inventory = state.inventory
     problems, loaded_templates = _without_templates_of_charts(state, facts)
+    problems, harmless = without_harmless_files(problems, state, facts)
     problems = with_build_failures(problems, state, facts)
     problems += patched_namespaces(state)
     problems = for_each(partial(_with_line, facts), distinct_problems(problems))
@@ -133,7 +135,13 @@ def review(state: Rendering, checks: Checks, facts: Facts) -> Scan:
         **{target.name: targets[target.name] for target in distinct},
     }
 
-    skipped = [*inventory.skipped, *included_parts(state), *loaded_templates, *leftovers]
+    skipped = [
+        *inventory.skipped,
+        *included_parts(state),
+        *loaded_templates,
+        *harmless,
+        *leftovers,
+    ]
     gaps = [*inventory.gaps, *checks.gaps, *unparsed]
     with_gap = {gap.pod for gap in gaps}  # A template that has sizes is already open.
     sized = (file for file in release_files if file.sizes_local_chart)

@@ -10,15 +10,13 @@ from enum import Enum, auto
 from memqos.errors import MemqosError, YAMLSyntaxError
 from memqos.formats.documents import Document
 from memqos.formats.fields import strings_in
-from memqos.manifests.amounts import (
-    seems_to_have_block,
-)
 from memqos.manifests.objects import is_manifest
 from memqos.manifests.reader import Entry, read_manifests
 from memqos.manifests.template_syntax import is_template_error
 from memqos.repository.files.errors import RenderError
 from memqos.repository.files.paths import is_below
 from memqos.repository.kustomizations.fields import KUSTOMIZATIONS, is_leftover_patch
+from memqos.repository.search.unread_text import has_kubelet_memory_settings
 
 
 # The name of a template, as in "pod.yaml.j2" or "main.jsonnet", or of a manifest like "POD.YAML".
@@ -32,22 +30,6 @@ _DOCUMENT_NAME = re.compile(r"\.(?:md|adoc|rst|html)\.[^./]+$", re.IGNORECASE)
 _LFS_POINTER_START = "version https://git-lfs.github.com/spec/"
 # The name that "helm package" gives an archive, as in "web-1.2.0.tgz".
 _PACKAGE_NAME = re.compile(r"-v?\d+\.\d+\.\d+[^/]*\.tgz$")
-# A line with the key of a pod's containers, or of a kind, that is not commented out.
-_CONTAINERS_LINE = re.compile(r"""(?m)^[ \t-]*["']?containers["']? *:""")
-_KIND_LINE = re.compile(r"""(?m)^[ \t-]*["']?kind["']? *:""")
-_KUBELET_KIND = re.compile(r"""(?m)^[^#\n]{0,8}kind["']? *: *["']?KubeletConfiguration\b""")
-# A line such as "memoryThrottlingFactor: 0.9" or "  memory: 1Gi" that is not commented out.
-_MEMORY_LINE = re.compile(r"(?m)^[^#\n]*?[mM]emory")
-# Jsonnet often builds a pod with the functions of a library, so it has no kind and no amount.
-_COMPUTED_CONTAINER = re.compile(
-    r"""(?mx) ^ (?! [ \t]* (?:\#|//) ) .*? (?:
-        \b container\.new\(                            # container.new('web', image)
-      | \b resources(?:Requests|Limits)(?:Mixin)?\(    # k.util.resourcesLimits('1', '1Gi')
-      | (?: \b with(?:Requests|Limits)(?:Mixin)?\(     # withLimits({ memory: size })
-          | \b (?:requests|limits) ["']? \+? ::?       # limits+: { cpu: '1', memory: size }
-        ) \s* (?: \{ [^{}]{0,200} )? \b memory ["']? :
-    )"""
-)
 _CONTAINER_WORD = re.compile(r"(?i)\w*containers?|image|memory|resources")
 EXTENSIONS = (".yaml", ".yml", ".json")
 
@@ -135,19 +117,6 @@ def is_kubelet_drop_in(path: str, text: str | None) -> bool:
     if text is None:
         return "kubelet" in posixpath.dirname(path).lower()  # "kubelet.conf" is a kubeconfig.
     return has_kubelet_memory_settings(text)
-
-
-def template_affects_memory(text: str) -> bool:
-    """Return whether a template has a pod, a memory request or limit, or kubelet's settings."""
-    has_pod = _CONTAINERS_LINE.search(text) and _KIND_LINE.search(text)
-    if has_pod or _COMPUTED_CONTAINER.search(text):
-        return True
-    return seems_to_have_block(text) or has_kubelet_memory_settings(text)
-
-
-def has_kubelet_memory_settings(text: str) -> bool:
-    """Return whether text is a KubeletConfiguration that mentions memory."""
-    return bool(_KUBELET_KIND.search(text) and _MEMORY_LINE.search(text))
 
 
 def is_kustomization_file(path: str) -> bool:

@@ -69,6 +69,7 @@ class SkipReason(Enum):
     LIBRARY_CHART = auto()
     UNUSED_COMPONENT = auto()
     UNUSED_PATCH = auto()
+    UNREADABLE = auto()  # Nothing uses it, and it has no pod, policy or size.
     INCLUDED = auto()
     UNPLANNED = auto()
     DISABLED_TEMPLATE = auto()

@@ -722,8 +722,8 @@ def test_failure_that_no_baseline_accepts_names_its_exclude(files: dict[str, str
         (f"{CONFIG_MAP}data:\n  a: {{{{ a }}}}\n  memory: c\n", True),
         (f"{CONFIG_MAP}data:\n  a: b\n  ${{MORE}}\n\n  memory: d\n", True),
         (f"{CONFIG_MAP}data:\n  $MORE\n  memory: d\n", True),
-        (f"{CONFIG_MAP}data:\n  a: '{{{{ $labels.pod }}}}'\n  b: c\n d: e\n", False),
-        (f"{CONFIG_MAP}data:\n  a: |\n    ${{HOME}}\n  b: c\n  d: e: f\n", False),
+        (f"{CONFIG_MAP}data:\n  a: '{{{{ $labels.pod }}}}'\n  b: c\n memory: e\n", False),
+        (f"{CONFIG_MAP}data:\n  a: |\n    ${{HOME}}\n  b: c\n  memory: e: f\n", False),
         ("kind: Deployment\nmetadata: {name: a}\nspec: {template: {spec: {}}}", False),
     ],
 )
@@ -756,7 +756,7 @@ def test_template_without_pods_is_no_warning(text: str) -> None:
 
 
 def test_kustomization_that_is_a_template_is_a_warning() -> None:
-    write_files({"app/kustomization.yaml": "namespace: {{ name }}", "web.yaml": deployment()})
+    write_files({"app/kustomization.yaml": "resources: {{ files }}", "web.yaml": deployment()})
 
     result = plan()
 
