@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from tests.support.commands.program import memqos
 from tests.support.repository.repositories import deployment, limits, plan, write_files
 
 
@@ -107,6 +108,13 @@ def test_template_of_a_kustomization_is_open_if_it_can_lead_to_a_pod(rest: str, 
     )
 
     assert plan().code == code
+
+
+@pytest.mark.parametrize(("text", "code"), [(BROKEN, 0), (RELEASE + "spec: [", 3)])
+def test_download_charts_skips_the_same_files(text: str, code: int) -> None:
+    write_files({"a.yaml": text, "b/kustomization.yaml": "namespace: {{ team }}"})
+
+    assert memqos("download-charts", ".", "--chart-dir", "../charts").code == code
 
 
 @pytest.mark.parametrize("kustomization", ["", "resources: [a.yaml]", "generators: [ksops.yaml]"])
