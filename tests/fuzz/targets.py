@@ -84,7 +84,6 @@ from memqos.repository.kustomizations.listing import FolderListing
 from memqos.repository.kustomizations.unmatched_patches import (
     UnmatchedPatch,
     patches_without_target,
-    without_patch,
 )
 from memqos.repository.output.cache_rules import has_plain_secret, reads_clock
 from memqos.repository.releases.flux_artifacts import original_of
@@ -215,8 +214,10 @@ def load_kustomization(data: bytes) -> None:
     for source in filter(is_inline, patches_without_target(item.data)):
         patches[source] = parse_documents(source.encode("utf-8", "replace"), "patch")
     unmatched = UnmatchedPatch.from_error(data.decode("utf-8", "replace"))
-    identifier = unmatched.identifier if unmatched else "Pod.v1.[noGrp]/a.[noNs]"
-    rest = without_patch(item.data, identifier, patches) if isinstance(item.data, dict) else None
+    unmatched = unmatched or UnmatchedPatch(
+        "", "patches", "Pod", "a", "", "Pod.v1.[noGrp]/a.[noNs]"
+    )
+    rest = unmatched.removed_from(item.data, patches)[0] if isinstance(item.data, dict) else None
     for location, _ in (*references(item.data), *references(rest)):
         assert not is_remote(str(location)), location
         path = Path(os.path.normpath(directory / str(location)))

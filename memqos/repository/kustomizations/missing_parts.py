@@ -18,6 +18,8 @@ from memqos.manifests.objects import is_secret
 from memqos.repository.kustomizations.fields import is_remote, key_in
 
 
+#: As a `MissingPart.key`, this stands for every key that the object does not have.
+OTHER_KEYS = "*"
 _GENERATED_KINDS = {"configmapgenerator": "ConfigMap", "secretgenerator": "Secret"}
 # The path of a size, or of a field that can hold one: "spec.containers.[name=a].resources.limits",
 # "spec.values.memoryLimit" or "spec.template.spec.containers.0".
@@ -32,7 +34,7 @@ class MissingPart:
     """Something that was left out of a build.
 
     Attributes:
-        url: Where it is. That is empty for a Secret of KSOPS.
+        url: Where it is. That is empty for a Secret of KSOPS, and for `OTHER_KEYS`.
         kind: The kind of its object, or an empty string if it can have any objects.
         name: The name of that object, without any prefix or suffix.
         key: The key that the object lacks, or an empty string if that can be any.

@@ -13,6 +13,7 @@ from memqos.formats.fields import is_ciphertext, list_at, lookup, text_at
 from memqos.manifests.gitops import FLUX_KUSTOMIZATION
 from memqos.repository.files.facts import RepositoryFiles
 from memqos.repository.kustomizations.edits import Edits, inline_patches
+from memqos.repository.kustomizations.missing_parts import OTHER_KEYS
 from memqos.repository.releases.deployer import Deployer
 from memqos.repository.releases.flux_artifacts import GENERATOR, original_of
 from memqos.repository.releases.git_sources import BOOTSTRAP_SOURCE
@@ -75,12 +76,15 @@ def _variables(item: Declaration, config_maps: Sequence[Declaration | None]) -> 
     values: dict[str, Value | None] = {}
     is_complete, has_remote = True, False
     for entry, config_map in zip(list_at(post_build, "substituteFrom"), config_maps, strict=True):
+        keys = remote_keys(entry, config_map, item)
+        if OTHER_KEYS in keys:  # One of those can override any variable so far.
+            values = dict.fromkeys(values)
         # Something in the cluster can fill an empty ConfigMap.
         if config_map and config_map.body.get("data"):
             values.update(_values_in(config_map.body["data"], config_map))
         else:
             is_complete = False
-        if keys := remote_keys(entry, config_map, item):
+        if keys:
             values.update(dict.fromkeys(keys))
             is_complete, has_remote = False, True
     values.update(_values_in(lookup(post_build, "substitute"), item))

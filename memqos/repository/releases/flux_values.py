@@ -16,6 +16,7 @@ from memqos.manifests.kinds import DATA_KINDS
 from memqos.manifests.names import PLACEHOLDER
 from memqos.repository.files.errors import Cause
 from memqos.repository.files.facts import Facts
+from memqos.repository.kustomizations.missing_parts import OTHER_KEYS
 from memqos.repository.releases.model import (
     Declaration,
     Layer,
@@ -69,7 +70,9 @@ def find_holder(
         mistakes.append(ReleaseFieldError(f"{field}.name", message))
         return None
     holder = _find(entry, item, references)
-    if not remote_keys(entry, holder, item).isdisjoint(("", _values_key(entry))):
+    remote = remote_keys(entry, holder, item)
+    is_in_remote_base = OTHER_KEYS in remote and referenced_text(entry, holder) is None
+    if is_in_remote_base or not remote.isdisjoint(("", _values_key(entry))):
         message = (
             f"the text under {_values_key(entry)} in the {kind} {without_hash(name)} may be remote"
         )

@@ -140,14 +140,15 @@ class References:
 def remote_keys(reference: object, holder: Declaration | None, referrer: Declaration) -> set[str]:
     """Return the keys of a ConfigMap or a Secret that may have been left out as remote.
 
-    An empty string stands for any key. `holder` is the object, if the repository has it.
+    An empty string stands for any key, and `OTHER_KEYS` for any that the object does not have.
+    `holder` is the object, if the repository has it.
     """
     kind = text_at(reference, "kind")
     if holder is None:
         may_be_in_base = any(part.has_any_objects for part in referrer.provenance.missing_parts)
         return {""} if kind == "ConfigMap" and may_be_in_base else set()
     parts = holder.provenance.missing_parts
-    return {part.key for part in parts if part.url and part.is_in(kind, holder.name)}
+    return {part.key for part in parts if (part.url or part.key) and part.is_in(kind, holder.name)}
 
 
 def without_hash(name: str) -> str:

@@ -130,7 +130,7 @@ def replacing(path):
         ({"patches": [{"path": URL}]}, True),
         ({"transformers": [URL]}, True),
         ({"transformers": ["../plugins"]}, True),
-        ({"replicas": [{"name": "operator", "count": 2}]}, True),
+        ({"replicas": [{"name": "operator", "count": 2}]}, False),
         ({"replacements": replacing("spec.template.spec.containers.0.resources")}, True),
         ({"replacements": replacing("spec.template.spec.containers.[name=a.b]")}, True),
         (
@@ -249,6 +249,87 @@ def test_release_that_may_read_a_remote_key_stays_open(fields, is_open):
 
     assert list(unrendered(result).values()) == (["remote-values"] if is_open else [])
     assert limits(result).get("db") == (None if is_open else 300)
+
+
+def merging(behavior, *literals, name="sizes", namespace="shop"):
+    generator = {"name": name, "namespace": namespace, "literals": list(literals)}
+    return [generator | {"behavior": behavior}]
+
+
+@pytest.mark.parametrize("in_component", [False, True])
+@pytest.mark.parametrize("behavior", ["merge", "replace"])
+def test_generators_and_replicas_for_remote_objects_do_not_stop_the_build(behavior, in_component):
+    fields = {
+        "configMapGenerator": merging(behavior, "a=b") + merging(behavior, "a=b", namespace="b"),
+        "secretGenerator": merging(behavior, "a=b"),
+        "replicas": [{"name": "operator", "count": 2}, {"name": "web", "count": 3}],
+    }
+    if in_component:
+        kustomize("settings", **COMPONENT, **fields)
+        fields = {"components": ["../settings"]}
+    kustomize("app", resources=[URL, "web.yaml"], **fields)
+
+    result = plan("--replicas")
+
+    assert (result.code, len(limits(result)), len(remote_parts(result))) == (0, 3, 1)
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [{"configMapGenerator": merging("merge")}, {"replicas": [{"name": "typo", "count": 2}]}],
+)
+def test_generator_or_replicas_that_no_remote_base_can_excuse_is_open(fields):
+    kustomize("base", resources=[URL])
+    kustomize("app", resources=["web.yaml"], **fields)
+    kustomize("top", resources=["../base", "../app"])
+
+    assert "app" in unrendered(plan())
+
+
+@pytest.mark.parametrize(
+    ("behavior", "literal", "base", "expected"),
+    [
+        ("merge", "SIZE=300Mi", URL, 300),
+        ("merge", "OTHER=a", URL, None),
+        ("replace", "OTHER=a", URL, 200),
+        ("merge", "OTHER=a", "base.yaml", 400),
+    ],
+)
+def test_variable_is_open_if_only_the_remote_part_of_a_config_map_can_set_it(
+    behavior, literal, base, expected
+):
+    def config_map(name, size):
+        head = {"apiVersion": "v1", "kind": "ConfigMap", "data": {"SIZE": size}}
+        return to_yaml(head | {"metadata": {"name": name, "namespace": "shop"}})
+
+    sources = [{"kind": "ConfigMap", "name": name} for name in ("defaults", "sizes")]
+    write_files(
+        {
+            "flux.yaml": to_yaml(flux_folder("app", postBuild={"substituteFrom": sources})),
+            "defaults.yaml": config_map("defaults", "200Mi"),
+            "app/web.yaml": deployment("'${SIZE:=1Gi}'"),
+        }
+    )
+    write_files({} if base == URL else {"settings/base.yaml": config_map("sizes", "400Mi")})
+    kustomize("settings", resources=[URL, base], configMapGenerator=merging(behavior, literal))
+
+    result = plan()
+
+    assert (result.code, limits(result).get("web")) == (0 if expected else 3, expected)
+    assert list(unrendered(result).values()) == ([] if expected else ["remote-values"])
+
+
+@pytest.mark.parametrize(("key", "expected"), [("values.yaml", 300), ("other.yaml", None)])
+def test_release_is_open_if_its_values_can_only_be_in_the_remote_part(key, expected):
+    source = {"kind": "ConfigMap", "name": "sizes", "optional": True}
+    release = helm_release("db", valuesFrom=[source])
+    write_files(chart_at("charts/shop") | {"app/release.yaml": to_yaml(release)})
+    generator = merging("merge", f"{key}={to_yaml(limit('300Mi'))}")
+    kustomize("app", resources=[URL, "release.yaml", "web.yaml"], configMapGenerator=generator)
+
+    result = plan()
+
+    assert (result.code, limits(result).get("db")) == (0 if expected else 3, expected)
 
 
 def test_size_that_may_be_a_remote_variable_stays_open():
