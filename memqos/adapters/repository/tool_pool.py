@@ -22,13 +22,13 @@ def in_parallel[Item, Result](
     """Yield each item with a function that returns the result of its job, or raises its error.
 
     Closing the generator sets the event that the jobs get, and waits until they have stopped. By
-    default, as many `tools` run at once as there are processors.
+    default, as many `tools` run at once as this process has cores.
     """
     if not items:
         return
     from concurrent.futures import ThreadPoolExecutor, wait  # noqa: PLC0415 - slow to import
 
-    tools = tools or min(os.cpu_count() or 1, _MAX_PARALLEL_TOOLS)
+    tools = tools or min(os.process_cpu_count() or 1, _MAX_PARALLEL_TOOLS)
     stop = Event()
     pool = ThreadPoolExecutor(tools)
     submitted = ((item, pool.submit(job, item, stop)) for item in items)
