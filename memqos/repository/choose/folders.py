@@ -117,21 +117,31 @@ def _locate(
     """Find the folders of some deployers, and add whose repository this one turns out to be."""
     lists = for_each(lambda item: _deployments_of(item, state, facts), deployers)
     sources = sources.with_folders(item.folder for each in lists for item in each if item.source)
+    confirm = partial(_confirmed, sources, state.inventory, facts)
     steps = []
-    for deployer, each in zip(deployers, lists, strict=True):
-        confirmed = [_confirmed(item, sources, state.inventory) for item in each]
+    for deployer, confirmed in zip(
+        deployers, for_each(partial(for_each, confirm), lists), strict=True
+    ):
         is_resolved = bool(confirmed) and all(item.source for item in confirmed)
         steps.append(Followed(deployer, confirmed, is_resolved=is_resolved))
     return sources, steps
 
 
-def _confirmed(item: Deployment, sources: GitSources, inventory: Inventory) -> Deployment:
-    source = item.source
-    if source is None or not sources.is_from_here(item.folder):
+def _confirmed(
+    sources: GitSources, inventory: Inventory, facts: Facts, item: Deployment
+) -> Deployment:
+    if not sources.is_from_here(item.folder):
         return evolve(item, source=None)
+    source = item.source
+    # Listing the root reads the whole work tree, so it waits until the root is known to be meant.
+    if item.folder.path == ".":
+        files = _files_around(item.deployer, inventory, facts)
+        source = _source_of(item.folder, item.deployer, files, inventory)
+    if source is None:
+        return item
     is_cycle = source.extent in item.deployer.provenance.route.folders
     is_excluded = inventory.is_excluded_in(source.file, source.root)
-    return evolve(item, is_followed=not (is_cycle or is_excluded))
+    return evolve(item, source=source, is_followed=not (is_cycle or is_excluded))
 
 
 def _roots(steps: Sequence[Followed]) -> list[Followed]:
@@ -156,25 +166,38 @@ def _roots(steps: Sequence[Followed]) -> list[Followed]:
 
 
 def _deployments_of(item: Declaration, state: Rendering, facts: Facts) -> list[Deployment]:
+    """Return what a deployer deploys. The root of a repository has no source yet."""
     read = DEPLOYERS[item.qualified_kind].folders
     if read is None or state.inventory.is_left_out(item.file):
         return []
-    root = item.provenance.root
-    # A subfolder can be the copy of another repository.
-    parents = parents_of(state.inventory.paths.real(item.file))
-    files = RepositoryFiles(root, sorted(path for path in parents if is_inside(path, root)), facts)
+    files = _files_around(item, state.inventory, facts)
 
     def locate(folder: Folder) -> Deployment:
-        if folder.is_certain and not has_parameters(folder.path):
-            for start in files.starts:
-                directory = posixpath.normpath(posixpath.join(start, folder.path))
-                shown = state.inventory.paths.shown(directory, item.file)
-                source = facts[Edited(shown, root, folder.edits, folder.listing)]
-                if source and not _needs_more_than_artifact(source, folder, start):
-                    return Deployment(evolve(item, element=folder.element), folder, source)
-        return Deployment(evolve(item, element=folder.element), folder, None)
+        source = None if folder.path == "." else _source_of(folder, item, files, state.inventory)
+        return Deployment(evolve(item, element=folder.element), folder, source)
 
     return for_each(locate, read(item, state.references, files))
+
+
+def _files_around(deployer: Declaration, inventory: Inventory, facts: Facts) -> RepositoryFiles:
+    root = deployer.provenance.root
+    # A subfolder can be the copy of another repository.
+    parents = parents_of(inventory.paths.real(deployer.file))
+    return RepositoryFiles(root, sorted(path for path in parents if is_inside(path, root)), facts)
+
+
+def _source_of(
+    folder: Folder, deployer: Declaration, files: RepositoryFiles, inventory: Inventory
+) -> Kustomization | None:
+    if not folder.is_certain or has_parameters(folder.path):
+        return None
+    for start in files.starts:
+        directory = posixpath.normpath(posixpath.join(start, folder.path))
+        shown = inventory.paths.shown(directory, deployer.file)
+        source = files.facts[Edited(shown, files.root, folder.edits, folder.listing)]
+        if source and not _needs_more_than_artifact(source, folder, start):
+            return source
+    return None
 
 
 def _needs_more_than_artifact(source: Kustomization, folder: Folder, start: str) -> bool:

@@ -210,6 +210,16 @@ def test_chart_that_generates_releases_goes_before_the_chart_that_they_replace(r
     assert repository.run()[0] == [["charts/apps"], ["charts/shop for web"]]
 
 
+def test_root_of_another_repository_is_not_listed(repository):
+    addon = flux_folder("./", "addon", sourceRef={"kind": "OCIRepository", "name": "addon"})
+    repository.add_plain("addon.yaml", addon)
+
+    chosen = folders.next_folders(repository.found(), History(), Facts({}))
+
+    (step,) = chosen.steps
+    assert (step.is_resolved, list(chosen.targets)) == (False, [])
+
+
 def test_named_file_has_no_folders(repository):
     repository.inventory.directories.clear()
     repository.add_overlay("apps")
