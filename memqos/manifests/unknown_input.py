@@ -144,6 +144,8 @@ def with_hint_for_values(error: InputError, document: Document, source: str) -> 
 
 def seems_to_configure_kubelet(text: str) -> bool:
     """Return whether text that cannot be parsed has a kubelet section, and a memory setting."""
+    if "kubelet" not in text:  # The patterns are slow, and see every template of a chart.
+        return False
     content = _COMMENT.sub("", text)
     return bool(_KUBELET_SECTION.search(content) and _MEMORY_SETTING.search(content))
 

@@ -11,8 +11,9 @@ from memqos.formats.fields import is_ciphertext, lookup, strings_in
 
 
 # These two select the documents to parse. They match `kind: Secret` and `data:`, also as JSON in
-# a string. The first alone would match each reference to a Secret.
-_SECRET_KIND = re.compile(rb"\bSecret\b")
+# a string. The first alone would match each reference to a Secret. It starts with
+# the word instead of "\b", so that the search can skip ahead to that.
+_SECRET_KIND = re.compile(rb"Secret\b(?<!\wSecret)")
 _SECRET_FIELD = re.compile(rb"(?:stringData|(?<!meta)data|target)\W{0,8}:")
 _GENERATOR = "secretgenerator"
 # A patch in a string can have values in a string, which can have a manifest in a string.

@@ -25,8 +25,8 @@ _NAMES = {kind.partition(".")[0] for kind in _KINDS}
 #: A file without one of these API groups has nothing that deploys a folder.
 FOLDER_GROUPS = {deployer.kind.partition(".")[2] for deployer in _ALL if deployer.folders}
 _GROUPS = {kind.partition(".")[2] for kind in _KINDS} - {""}
-# Captures "Application" in the line "kind: Application".
-_KIND_LINE = re.compile(r"""(?m)^ *kind: *["']?(\w+)""")
+# Captures "Application" in the line "kind: Application". With "^", a search is much slower.
+_KIND_LINE = re.compile(r"""\n *+kind: *["']?(\w+)""")
 # Captures "web-values" in "name: web-values".
 _NAME_FIELD = re.compile(r"""\bname: *["']?([\w.-]+)""")
 
@@ -62,16 +62,20 @@ def may_concern_releases(document: Document) -> bool:
 
 def may_declare_release(template: str) -> bool:
     """Return whether a chart's template has a line such as ``kind: Application``."""
-    kinds = set(_KIND_LINE.findall(template))
+    kinds = _kinds_in(template)
     return any(kind.partition(".")[0] in kinds for kind in DEPLOYERS)
 
 
 def may_be_referenced(text: str, declarations: Iterable[Declaration]) -> bool:
     """Return whether unparsed text can have a source, a ConfigMap or a Secret of a deployer."""
-    if _NAMES.isdisjoint(_KIND_LINE.findall(text)):
+    if _NAMES.isdisjoint(_kinds_in(text)):
         return False
     specs = [item.body.get("spec") for item in declarations if item.qualified_kind in DEPLOYERS]
     return not set(_NAME_FIELD.findall(text)).isdisjoint(strings_in(specs))
+
+
+def _kinds_in(text: str) -> set[str]:
+    return set(_KIND_LINE.findall(f"\n{text}"))
 
 
 def names_release_api(text: str) -> bool:
