@@ -22,7 +22,7 @@ from memqos.cgroup.paths import find_pod
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Step
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules.manifests import INVALID_WORKLOAD, NOT_CHECKED, NOT_RENDERED
-from memqos.repository.files.errors import Cause
+from memqos.repository.files.errors import Cause, without_excluded_file
 from memqos_cli.output.advice import advice_text, known_cause, steps_text
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.screen import file_location, finding_block, paragraph, sections
@@ -138,22 +138,24 @@ class FindingFormatter:
         """Format the first entry with its fix, and of the others only what differs from it."""
         first, *others = entries
         text = self._same_advice_block([first])
-        if others:
-            text += paragraph("The same problem affects:", indent=2)
         first_fix, *other_fixes = (
             _without_target(self._filter.advice(entry.finding), entry.finding) for entry in entries
         )
+        if any(_is_for_other_file(fix, first_fix) for fix in other_fixes):
+            text += paragraph("The same problem affects these files. Fix each in the same way:", 2)
+        elif others:
+            text += paragraph("The same problem affects:", indent=2)
         # All show their steps or none does, so that a workload never seems to need no edit.
         shows_steps = any(fix.steps != first_fix.steps for fix in other_fixes)
         for entry, fix in zip(others, other_fixes, strict=True):
             differences = []
             if entry.finding.message != first.finding.message:
                 differences.append(entry.message)
-            if fix.explanation != first_fix.explanation:
+            if fix.explanation != first_fix.explanation and not _is_for_other_file(fix, first_fix):
                 differences.append(fix.explanation)
             text += _also_affected_line(entry, differences)
             if shows_steps:
-                text += steps_text(fix, indent=6)
+                text += steps_text(_without_shared_introduction(fix, first_fix), indent=6)
         return text
 
     def _verbose_block(self, finding: Finding) -> str:
@@ -206,6 +208,23 @@ def _without_target(advice: Advice, finding: Finding) -> Advice:
     if not is_named:
         return advice
     return evolve(advice, steps=(evolve(advice.steps[0], edit=evolve(edit, target="")),))
+
+
+def _is_for_other_file(fix: Advice, first: Advice) -> bool:
+    """Return whether the words of two fixes differ only in the file to exclude."""
+    if fix.explanation == first.explanation:
+        return False
+    return without_excluded_file(fix.explanation) == without_excluded_file(first.explanation)
+
+
+def _without_shared_introduction(fix: Advice, first: Advice) -> Advice:
+    """Keep only the lines to paste of a single step, if the first fix has introduced them."""
+    if len(fix.steps) != 1 or len(first.steps) != 1:
+        return fix
+    (step,) = fix.steps
+    if not step.script or step.introduction != first.steps[0].introduction:
+        return fix
+    return evolve(fix, steps=(evolve(step, description=" ".join(step.script)),))
 
 
 def _problem_key(entry: _Entry) -> Hashable:

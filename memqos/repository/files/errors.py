@@ -132,6 +132,11 @@ def _list_patterns(patterns: Iterable[str]) -> str:
     return f"list {join_words(anchored)} under exclude in .memqos.yaml"
 
 
+def without_excluded_file(text: str) -> str:
+    """Remove the path from an `exclude_hint` for one file, to compare it with that for another."""
+    return re.sub(r"\blist (?:(?! list | and ).)+? under exclude\b", "list under exclude", text)
+
+
 def respell_hints(text: str, respell: Callable[[str], str], settings_file: str) -> str:
     """Adapt the hints in a text to settings in another directory, which a new file would hide."""
 

@@ -155,3 +155,14 @@ def test_repository_of_remote_charts_is_told_only_to_download_them():
 
     assert "download-charts" in screen()
     assert "--allow-empty" not in screen()
+
+
+def test_fix_that_several_files_share_is_printed_once():
+    templates = [f"roles/{name}.yaml.j2" for name in "abcdefgh"]
+    write_files({"web.yaml": deployment()} | dict.fromkeys(templates, deployment()))
+
+    screen = memqos("plan-cgroups", ".").out
+
+    assert " ".join(screen.split()).count("under exclude") == 1
+    assert all(name in screen for name in templates)
+    assert " ".join(memqos("plan-cgroups", ".", "-v").out.split()).count("under exclude") == 8
