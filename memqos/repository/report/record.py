@@ -35,7 +35,6 @@ _SKIPPED = {
     SkipReason.LIBRARY_CHART: ("library", "chart"),
     SkipReason.UNUSED_COMPONENT: ("unused", "component"),
     SkipReason.UNUSED_PATCH: ("unused patch", "document"),
-    SkipReason.UNREADABLE: ("unreadable", "file"),
 }
 # What was not rendered by itself. Even quiet output names these, unless they are routine.
 _NOT_BY_ITSELF = {
@@ -44,6 +43,8 @@ _NOT_BY_ITSELF = {
     SkipReason.UNPLANNED: "these Helm or Kustomize inputs were not planned by themselves",
     SkipReason.DISABLED_TEMPLATE: "these Helm templates are probably disabled by the chart's "
     "values, so their requests and limits were not checked",
+    SkipReason.UNREADABLE: "skipped unreadable text without a pod, a policy or a size in these "
+    "files",
 }
 # These hide no workload. An unused component is also listed as unplanned.
 _ROUTINE = (SkipReason.LIBRARY_CHART, SkipReason.UNUSED_COMPONENT)
