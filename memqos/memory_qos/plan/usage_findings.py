@@ -27,7 +27,7 @@ from memqos.memory_qos.plan.usage import Sample
 from memqos.memory_qos.usage_table import HEADROOM, UsageSource, UsageTable
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Edit, Step, fix, no_action
 from memqos.reporting.findings import Evidence, Finding
-from memqos.reporting.resize import RAISE_LIMIT_ALONE
+from memqos.reporting.resize import RAISE_LIMIT_ALONE, RAISE_REQUEST_AND_LIMIT
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 
@@ -141,10 +141,17 @@ def _needed_limit(plan: Plan, item: Measured) -> int:
     """Return the lowest limit at which none of a container's samples has a finding."""
     anon, working_set = item.largest.usage.anon_bytes, item.working_set_bytes
     limit = ceil(max(anon / (1 - HEADROOM), working_set) / MIB) * MIB
-    if not plan.config.throttles:
+    # In a rollout, the template can already have a higher limit, which the fix must not lower.
+    limit = max(limit, item.target.own_limit or 0)
+    if not plan.config.throttles or _requests_its_limit(item.target):
         return limit
     high = max(with_headroom(anon), working_set)
     return max(limit, limit_for_high(plan, item.target.request, high))
+
+
+def _requests_its_limit(target: Target) -> bool:
+    """Return whether a container must keep its request at its limit, to stay unthrottled."""
+    return target.request == target.own_limit and target.pod.requests is None
 
 
 def _risk_finding(item: Measured, risk: _Risk, sample: Sample, new_limit: int) -> Finding:
@@ -243,13 +250,18 @@ def _make_room(item: Measured, new_limit: int) -> Advice:
             "limit follows the node's size."
         )
     container = container_ref(target.container)
-    changes = [evolve(RAISE_LIMIT_ALONE, container=container, new_limit=new_limit)]
+    if _requests_its_limit(target):
+        explanation = "Raise the request and the limit, so that the pod keeps its QoS class."
+        change = evolve(RAISE_REQUEST_AND_LIMIT, new_request=new_limit)
+    else:
+        explanation, change = "Raise the limit.", RAISE_LIMIT_ALONE
+    changes = [evolve(change, container=container, new_limit=new_limit)]
     pod_limit = to_bytes(target.pod.limits.memory) if target.pod.limits else 0
     if container and 0 < pod_limit < new_limit:  # A container's limit must not exceed the pod's.
         changes.append(evolve(RAISE_LIMIT_ALONE, new_limit=new_limit))
     changes = list(pin_requests(target.pod, changes))
 
-    sentences = ["Raise the limit."]
+    sentences = [explanation]
     usage = item.working_set_bytes
     if usage <= target.own_limit and _is_near(usage, target.own_limit):
         sentences.append(_IS_MINIMUM)
