@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from memqos.formats import fields
@@ -109,10 +109,10 @@ def owner_of(metadata: Mapping[str, object]) -> Owner:
     return Owner(kind, name)
 
 
-def possible_owners(pod_name: str) -> Iterator[Owner]:
-    """Yield the workloads that could have generated a pod's name."""
-    for kind, suffix in _POD_SUFFIX_PATTERNS.items():
-        if match := suffix.search(pod_name):
+def possible_owners(pod_name: str, kinds: Iterable[str] = _POD_SUFFIX_BY_KIND) -> Iterator[Owner]:
+    """Yield the workloads of some `REPLICATING_KINDS` that could have generated a pod's name."""
+    for kind in kinds:
+        if match := _POD_SUFFIX_PATTERNS[kind].search(pod_name):
             yield Owner(kind, pod_name[: match.start()])
 
 

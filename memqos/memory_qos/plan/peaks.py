@@ -11,8 +11,10 @@ The other values of that label are ``working_set``, and ``hours`` for the length
 
 from __future__ import annotations
 
+import json
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from math import isnan
 from textwrap import shorten
 from typing import Any, Final, NamedTuple
@@ -54,23 +56,24 @@ def parse_peaks(response: str | Mapping[str, Any], source: str) -> Peaks:
         return _read_series(_complete_result(body))
     except InputError as error:
         raise error.locate(source=source) from None
-    except AttributeError, KeyError, OverflowError, TypeError, ValueError:
+    except AttributeError, KeyError, OverflowError, RecursionError, TypeError, ValueError:
         message = f"this is not Prometheus' response to the query for peaks; {_HOW_TO_SAVE}"
         raise InputError(message, source=source) from None
 
 
 def _decode(text: str) -> Any:
-    values = JSONStream(text.removeprefix("\ufeff"))
+    text = text.removeprefix("\ufeff")
+    values = JSONStream(text)  # This refuses a text that has too many values.
     if not values.peek():
         raise InputError("the input is empty; check that the command that wrote it succeeded")
     if values.peek() != "{":
         # A proxy answers with text such as "no org id", or with the page for its login.
         start = shorten(text[: 2 * _MAX_QUOTED_LENGTH], 60, placeholder=" ...")
         raise InputError(f"expected Prometheus' response in JSON, but got {start!r}")
-    body = values.value().data
-    if values.peek():
-        raise InputError("more text follows the response; pass one response", line=values.line)
-    return body
+    with suppress(ValueError, RecursionError):
+        return json.loads(text)
+    values.value()  # This takes twice as long, but says what is wrong and on which line.
+    raise InputError("more text follows the response; pass one response", line=values.line)
 
 
 def _complete_result(body: Any) -> Any:

@@ -75,9 +75,13 @@ def match_peaks(peaks: Peaks, pods: Iterable[Pod]) -> WorkloadPeaks:
         for pod in members
         if pod.kind == "Pod"
     }
+    kinds: dict[str, set[str]] = defaultdict(set)  # Trying only these saves time.
+    for namespace, owner in users:
+        if owner.kind in REPLICATING_KINDS:
+            kinds[namespace].add(owner.kind)
     samples: dict[_Origin, dict[str, list[Sample]]] = defaultdict(lambda: defaultdict(list))
     for (namespace, name), containers in peaks.by_pod.items():
-        origins = {(namespace, owner) for owner in _owners_by_name(name)}
+        origins = {(namespace, owner) for owner in _owners_by_name(name, kinds[namespace])}
         if (namespace, name) in known:
             origins.add(known[namespace, name])
         for origin in filter(users.__contains__, origins):
@@ -114,9 +118,9 @@ def _naming_owner(pod: Pod) -> Owner:
     return next(similar, Owner(pod.kind, pod.name))
 
 
-def _owners_by_name(pod_name: str) -> Iterator[Owner]:
+def _owners_by_name(pod_name: str, kinds: Iterable[str]) -> Iterator[Owner]:
     yield Owner("Pod", pod_name)
-    yield from map(as_in_pod_names, possible_owners(pod_name))
+    yield from map(as_in_pod_names, possible_owners(pod_name, kinds))
     yield from owners_of_shortened_name(pod_name)
 
 
