@@ -25,7 +25,15 @@ from memqos.memory_qos.plan.pod_edits import KEEP_REQUEST, container_ref, pin_re
 from memqos.memory_qos.plan.throttled import Target, limit_for_high, with_headroom
 from memqos.memory_qos.plan.usage import Sample
 from memqos.memory_qos.usage_table import HEADROOM, UsageSource, UsageTable
-from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Edit, Step, fix, no_action
+from memqos.reporting.advice import (
+    KUBELET_CONFIGURATION,
+    Advice,
+    Edit,
+    Step,
+    fix,
+    no_action,
+    with_remark,
+)
 from memqos.reporting.findings import Evidence, Finding
 from memqos.reporting.resize import RAISE_LIMIT_ALONE, RAISE_REQUEST_AND_LIMIT
 from memqos.reporting.rules import Severity
@@ -57,6 +65,10 @@ _PASS_ONE_ENVIRONMENT: Final = fix(
 _DEFINED_TWICE: Final = (
     "The input also defines this workload with other sizes, so the peak may not be from this "
     "definition."
+)
+_MAY_NEED_LESS: Final = (
+    "If the container already runs well with this limit, instead save the peaks of a period that "
+    "starts after the limit was lowered."
 )
 _IS_MINIMUM: Final = (
     "This size is a minimum, because the old limit may have capped the usage. A heap that follows "
@@ -162,6 +174,8 @@ def _risk_finding(item: Measured, risk: _Risk, sample: Sample, new_limit: int) -
         message += f" {_DEFINED_TWICE}"
     if is_in_doubt and _is_ambiguous(item, sample):
         advice = _PASS_ONE_ENVIRONMENT
+    elif risk is _Risk.ABOVE_LIMIT and sample.source is UsageSource.PEAK:
+        advice = with_remark(_make_room(item, new_limit), _MAY_NEED_LESS)
     else:
         advice = _make_room(item, new_limit)
 
@@ -212,7 +226,7 @@ def _risk_message(target: Target, risk: _Risk, sample: Sample) -> str:
             )
         case _Risk.ABOVE_LIMIT:
             return (
-                f"{anon} exceeds the limit ({format_bytes(limit)}). The container will be "
+                f"{anon} exceeds the limit ({format_bytes(limit)}). The container can be "
                 "OOM-killed, unless it uses less under a lower limit, as a JVM can."
             )
         case _Risk.NEAR_LIMIT:

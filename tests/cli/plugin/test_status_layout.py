@@ -9,12 +9,14 @@ import pytest
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.cluster import cluster_status
 from memqos.memory_qos.cluster_results import ClusterStatus, Proposal
+from memqos.memory_qos.plan.peaks import Peaks, parse_peaks
 from memqos.memory_qos.plan.usage import NodeUsage, Usage
 from memqos.memory_qos.plan.what_if import WhatIf
 from memqos_cli.output.memory_qos.cluster import status_hints, status_screen
 from memqos_cli.output.model import Output
 from memqos_cli.output.report import report_text
 from tests.support.cluster.objects import TIERED, pod_object
+from tests.support.memory_qos.peaks import peak, response
 
 
 MIB = 1 << 20
@@ -28,7 +30,9 @@ POOLS: dict[str, tuple[int, str, dict[str, Any]]] = {
 THROTTLE = Proposal(what_if=WhatIf(factor=0.8))
 
 
-def four_pools(at_risk: Mapping[str, int], proposal: Proposal | None = THROTTLE) -> ClusterStatus:
+def four_pools(
+    at_risk: Mapping[str, int], proposal: Proposal | None = THROTTLE, peaks: Peaks | None = None
+) -> ClusterStatus:
     """Evaluate 20 nodes. `at_risk` has the MiB that workloads use of a limit of 1Gi.
 
     The first of those workloads has five pods, and each further one has one pod less.
@@ -54,7 +58,7 @@ def four_pools(at_risk: Mapping[str, int], proposal: Proposal | None = THROTTLE)
                 readings[uid, "app"] = readings[uid, None] = Usage(mib * MIB, mib * MIB)
                 pods.append(pod)
             usage[name] = NodeUsage(readings=readings)
-    return cluster_status(nodes, configz, pods, proposal=proposal, usage=usage)
+    return cluster_status(nodes, configz, pods, proposal=proposal, usage=usage, peaks=peaks)
 
 
 def screen_lines(status: ClusterStatus, form: str = "text", *, verbose: bool = False) -> list[str]:
@@ -83,6 +87,22 @@ def test_first_workload_at_risk_and_its_fix_are_on_the_first_screen(
     heading = first_line_with("] Deployment/shop/checkout", lines)
     assert first_line_with("shop/", lines) == first_line_with("shop/checkout", lines) <= 15
     assert heading < first_line_with("Fix:", lines) <= min(heading + 5, 50)
+
+
+@pytest.mark.parametrize("proposal", [THROTTLE, None])
+def test_first_workload_at_risk_and_its_fix_stay_on_the_first_screen_with_peaks(
+    proposal: Proposal | None,
+) -> None:
+    used = {"checkout": (1000, 1000), "basket": (960, 960), "ads": (850, 850), "db": (99, 1020)}
+    used |= {f"{pool}-app{index}": (300, 350) for pool in POOLS for index in range(5)}
+    former = (peak(f"shop/{name}-7c9b6d5d8f-x2x7k", *sizes) for name, sizes in used.items())
+    peaks = parse_peaks(response(*former), "peaks")
+
+    lines = screen_lines(four_pools(dict.fromkeys(list(used)[:4], 50), proposal, peaks))
+
+    heading = first_line_with("] Deployment/shop/checkout", lines)
+    assert first_line_with("shop/", lines) == first_line_with("shop/checkout", lines) <= 15
+    assert heading < first_line_with("limits.memory", lines) <= min(heading + 10, 50)
 
 
 def test_equal_nodes_share_one_row_of_one_table() -> None:
