@@ -133,7 +133,9 @@ def merge_working_sets(groups: Sequence[FindingGroup]) -> tuple[FindingGroup, ..
         return tuple(groups)
     first, *others = merged
     names = [(str(group.workload), group.example.container) for group in others]
-    shown = evolve(first, example=with_other_containers(first.example, names))
+    shown = evolve(
+        first, example=with_other_containers(first.example, names), merged=tuple(others)
+    )
     return tuple(
         shown if group is first else group
         for group in groups

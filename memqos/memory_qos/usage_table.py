@@ -19,6 +19,9 @@ HEADROOM: Final = 0.1
 FACTORS: Final = tuple(percent / 100 for percent in range(1, 100))
 NO_THROTTLING: Final = 1.0
 _COMPARED_FACTORS: Final = (0.7, 0.8, 0.9, 0.95)
+# Nearly every working set has some page cache. If that raises the needed factor by no more than
+# this, a row shows the higher factor, which is safe in either case.
+_MINOR_CACHE_EFFECT: Final = 0.1
 _ROW_FIELDS: Final = (
     "workload container request_bytes limit_bytes anon_bytes working_set_bytes high_bytes "
     "lowest_factor no_factor_reason source pod"
@@ -104,7 +107,7 @@ class WorkloadUsage:
     @property
     def lowest_factor(self) -> float | None:
         """The lowest ``memoryThrottlingFactor`` that leaves 10% headroom, if one can be named."""
-        return self.needed.for_headroom if self.needed and not self.no_factor_reason else None
+        return max(self.needed) if self.needed and not self.no_factor_reason else None
 
     @property
     def no_factor_reason(self) -> NoFactorReason | None:
@@ -115,9 +118,19 @@ class WorkloadUsage:
             return NoFactorReason.NO_MEMORY_HIGH
         if self.needed.for_headroom == NO_THROTTLING:
             return NoFactorReason.LIMIT
-        if self.needed.for_working_set > self.needed.for_headroom:
+        for_headroom, for_working_set = self.needed
+        cache_effect = round(for_working_set - for_headroom, 2)
+        if cache_effect > _MINOR_CACHE_EFFECT or for_working_set == NO_THROTTLING:
+            return NoFactorReason.CACHE
+        if cache_effect > 0 and self.passes_high_with_cache:
             return NoFactorReason.CACHE
         return None
+
+    @property
+    def passes_high_with_cache(self) -> bool:
+        """Whether its working set passes the planned memory.high, but not its anonymous memory."""
+        high = self.high_bytes
+        return high is not None and (self.anon_bytes or 0) <= high < (self.working_set_bytes or 0)
 
     @property
     def tightness(self) -> tuple[float, int]:
@@ -195,10 +208,7 @@ class UsageTable:
             factors.append(needed.for_headroom)
             # Page cache can fill any limit. A working set that alone passes the planned value has
             # its own finding, and must not decide the factor for all other containers.
-            is_own_case = row.high_bytes and (
-                (row.anon_bytes or 0) <= row.high_bytes < (row.working_set_bytes or 0)
-            )
-            if not is_own_case and needed.for_working_set < NO_THROTTLING:
+            if needed.for_working_set < NO_THROTTLING and not row.passes_high_with_cache:
                 factors.append(needed.for_working_set)
         return max(factors, default=None)
 
@@ -217,19 +227,18 @@ class UsageTable:
     @property
     def risks(self) -> list[FactorRisk]:
         """The risk of a few usual factors and of the planned ones, if any factor has an effect."""
-        needs = {(row.workload, needed) for row, needed in self._needs}
-        if not needs:
-            return []
-        risks = []
-        for factor in sorted(self.factors.intersection(FACTORS).union(_COMPARED_FACTORS)):
-            tight = {name for name, needed in needs if needed.for_headroom > factor}
-            cached = {
-                name
-                for name, needed in needs
-                if needed.for_headroom <= factor < needed.for_working_set
-            }
-            risks.append(FactorRisk(factor, len(tight), len(cached)))
-        return risks
+        factors = self.factors.intersection(FACTORS).union(_COMPARED_FACTORS)
+        return list(map(self.risk_of, sorted(factors))) if self._needs else []
+
+    def risk_of(self, factor: float) -> FactorRisk:
+        """Count the workloads that one of the `FACTORS` puts at risk."""
+        tight, cached = set(), set()
+        for row, needed in self._needs:
+            if factor < needed.for_headroom:
+                tight.add(row.workload)
+            elif factor < needed.for_working_set:
+                cached.add(row.workload)
+        return FactorRisk(factor, len(tight), len(cached))
 
     def to_dict(self) -> dict[str, Any]:
         """Return the keys that the documents of a plan and of a cluster share."""

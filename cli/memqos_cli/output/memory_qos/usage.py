@@ -124,4 +124,8 @@ def _best_factor_text(usage: UsageTable) -> str:
     if factor:
         subject = "All other" if beyond else "All"
         sentences.append(f"{subject} containers have headroom with a factor of {factor} or more.")
+        if cached := usage.risk_of(factor).working_set_above:
+            sentences.append(
+                f"At {factor}, the working set of {counted(cached, 'workload')} is above HIGH."
+            )
     return paragraph(" ".join(sentences)) if sentences else ""
