@@ -17,7 +17,7 @@ from memqos.reporting.advice import edited_fields
 from memqos.reporting.findings import Finding, Note, group_notes
 from memqos.reporting.resize import ResizeChange
 from memqos.reporting.rules import Severity
-from memqos.reporting.rules.memory_qos import USAGE_RULES
+from memqos.reporting.rules.memory_qos import GO_LIMIT_ABOVE_HIGH, USAGE_RULES
 
 
 _MAX_NAMES: Final = 3
@@ -105,17 +105,22 @@ def share_limits(groups: Sequence[FindingGroup]) -> tuple[FindingGroup, ...]:
     best: dict[tuple[str | None, str | None], Finding] = {}
     for group in sorted(groups, key=lambda group: _advised_limit(group.example)):
         best[group.workload, group.example.container] = group.example
-    return tuple(
-        evolve(
-            group,
-            example=evolve(
-                group.example, advice=best[group.workload, group.example.container].advice
-            ),
-        )
-        if _advised_limit(group.example)
-        else group
-        for group in groups
-    )
+    shared = []
+    for group in groups:
+        finding, fixed = group.example, best[group.workload, group.example.container]
+        if _advised_limit(finding):
+            symptoms = tuple(evolve(item, advice=fixed.advice) for item in finding.symptoms)
+            example = evolve(finding, advice=fixed.advice, symptoms=symptoms)
+            shared.append(evolve(group, example=example))
+        elif not _is_fixed_with_limit(finding, fixed):
+            shared.append(group)
+    return tuple(shared)
+
+
+def _is_fixed_with_limit(finding: Finding, fixed: Finding) -> bool:
+    """Return whether the fix for another pod's usage also ends a warning about GOMEMLIMIT."""
+    is_part_of_fix = bool(_advised_limit(fixed)) and finding.code in fixed.codes
+    return finding.rule is GO_LIMIT_ABOVE_HIGH and is_part_of_fix
 
 
 def _advised_limit(finding: Finding) -> int:
