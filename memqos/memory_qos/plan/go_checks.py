@@ -30,9 +30,7 @@ from memqos.reporting.rules import memory_qos as rules
 
 # GOMEMLIMIT does not count the program's own code or the kernel's memory, but memory.high does.
 _SHARE_OF_HIGH = 0.95
-_IN_A_PATCH = (
-    "If the manifest is generated, as Flux's is, put the change in a strategic merge patch."
-)
+_IN_A_PATCH = "If the manifest is generated, as Flux's is, use a strategic merge patch."
 
 
 def go_limit_findings(
@@ -123,7 +121,10 @@ def _lower_go_limit(
     sentences = [f"Set {GO_VARIABLE} to {share}."]
     if follows_limit or size.config_map:
         fields[f"{variable}.valueFrom"] = None
-        sentences += ["Remove any valueFrom, or the API server will reject it.", _IN_A_PATCH]
+        sentences += [
+            "Remove any valueFrom, or the API server will reject the change.",
+            _IN_A_PATCH,
+        ]
     if pod.is_admitted and pod.owner_kind in (None, "Job"):
         sentences.append("The pod or its Job must be created again to get a new variable.")
     step = pod_step(pod, Edit(pod.path, fields))
