@@ -15,7 +15,7 @@ from memqos.repository.choose.installs import ready_to_build
 from memqos.repository.choose.replacement import without_replaced
 from memqos.repository.choose.rounds import first_history, next_round
 from memqos.repository.files.errors import Cause
-from memqos.repository.files.facts import Facts, File, FileContent, MissingFactsError
+from memqos.repository.files.facts import Facts, File, FileContent
 from memqos.repository.files.paths import Paths
 from memqos.repository.kustomizations.edits import Edited
 from memqos.repository.kustomizations.model import Inputs, Kustomization, Original
@@ -24,9 +24,9 @@ from memqos.repository.releases.model import Declaration, Provenance, Route
 from memqos.repository.search.inventory import Inventory, ScanOptions
 from memqos.repository.state import Rendering
 from tests.support.repository.gitops import application, flux_folder, helm_release, to_yaml
+from tests.support.repository.states import ROOT, decide
 
 
-ROOT = "/repository"
 SHOP = "HelmRelease.helm.toolkit.fluxcd.io/shop/web"
 
 
@@ -68,12 +68,7 @@ class _Repository:
         return Rendering(self.inventory, read_manifests([]), tuple(self.plain))
 
     def decide(self, rule, *arguments):
-        answers = {}
-        while True:
-            try:
-                return rule(*arguments, Facts(answers))
-            except MissingFactsError as missing:
-                answers |= {item: self._answer(item) for item in missing.questions}
+        return decide(rule, *arguments, answer=self._answer)
 
     def run(self):
         """Return the directories of each round that renders something, and the last state."""
