@@ -49,8 +49,13 @@ nc -ll -p 443 -e nc 10.0.2.2 "$1" &
 containerd --config containerd.toml >/tmp/containerd.log 2>&1 &
 until ctr -n k8s.io images import busybox.tar; do sleep 1; done
 [ ! -s memqos.tar ] || ctr --connect-timeout 5m -n k8s.io images import memqos.tar
-./kubelet --config=/var/lib/kubelet/config.yaml --kubeconfig=/job/in/kubeconfig \\
-    --hostname-override=node-1 --node-ip=10.0.2.15 >/tmp/kubelet.log 2>&1 &
+# Stand in for systemd: start kubelet again if a test stops it.
+while true; do
+    ./kubelet --config=/var/lib/kubelet/config.yaml --kubeconfig=/job/in/kubeconfig \\
+        --hostname-override=node-1 --node-ip=10.0.2.15 >>/tmp/kubelet.log 2>&1 &
+    echo $! >/tmp/kubelet.pid
+    wait $! || break
+done &
 """
 
 

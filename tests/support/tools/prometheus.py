@@ -1,4 +1,4 @@
-"""Run a real Prometheus on backfilled samples, so that tests never wait for a scrape."""
+"""Run a real Prometheus. Most tests backfill its samples, so they never wait for a scrape."""
 
 import json
 import re
@@ -45,15 +45,15 @@ def record(url: str, rules: Path, start: int, data: Path) -> None:
 
 
 @contextmanager
-def prometheus(data: Path) -> Iterator[str]:
+def prometheus(data: Path, *scrape_configs: object, retention: str = "100y") -> Iterator[str]:
     """Run Prometheus on a data directory and yield its URL."""
     config = data.with_suffix(".yaml")
-    config.write_text("global: {}\n")
+    config.write_text(json.dumps({"scrape_configs": scrape_configs}))
     command = [
         tool("prometheus"),
         f"--config.file={config}",
         f"--storage.tsdb.path={data}",
-        "--storage.tsdb.retention.time=100y",
+        f"--storage.tsdb.retention.time={retention}",
         "--web.listen-address=127.0.0.1:0",
     ]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
