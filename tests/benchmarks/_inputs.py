@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 import random
 import shutil
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
+from typing import NamedTuple
 
 from tests.support.inputs.vectors import v3_text
 
@@ -17,6 +18,9 @@ QOS_CGROUPS = ("kubepods/besteffort", "kubepods/burstable", "kubepods/burstable"
 NO_EVENTS = "low 0\nhigh 0\nmax 0\noom 0\noom_kill 0\noom_group_kill 0"
 # The kernel writes about 60 counters.
 STAT = "".join(f"{name} 4096\n" for name in ("anon", "file", "inactive_file", *range(57)))
+TEAMS = 40
+#: Kubernetes generates the ends of pod names from these.
+NAME_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
 NO_STALL = "avg10=0.00 avg60=0.00 avg300=0.00 total=0"
 
 DEPLOYMENT = """\
@@ -240,10 +244,47 @@ def _make_cgroup(cgroup: Path, containers: int, overrides: Mapping[str, int]) ->
         (cgroup / name).touch()
 
 
-def make_manifests(pods: int) -> Iterator[str]:
-    """Yield Deployments."""
+class Workload(NamedTuple):
+    """A Deployment with the container `app`."""
+
+    namespace: str
+    name: str
+    request_mebibytes: int
+    limit_mebibytes: int
+
+
+def make_workloads(count: int) -> Iterator[Workload]:
+    """Yield the names and sizes of the Deployments of `make_manifests`."""
     rng = random.Random(1)
-    for number in range(pods):
+    for number in range(count):
         request = rng.choice([64, 128, 256, 512, 1024])
         limit = request * rng.choice([1, 2, 4])
-        yield DEPLOYMENT.format(number=number, team=number % 40, request=request, limit=limit)
+        yield Workload(f"team-{number % TEAMS}", f"app-{number}", request, limit)
+
+
+def make_manifests(pods: int) -> Iterator[str]:
+    """Yield Deployments."""
+    for number, (_, _, request, limit) in enumerate(make_workloads(pods)):
+        yield DEPLOYMENT.format(number=number, team=number % TEAMS, request=request, limit=limit)
+
+
+def make_peaks(workloads: Iterable[Workload]) -> str:
+    """Return Prometheus' response for a week in which each workload had four pods.
+
+    Of 100 workloads, 3 have nearly reached their limit, and 10 have filled it with page cache.
+    """
+    rng = random.Random(1)
+    series: list[tuple[dict[str, str], int]] = [({"memqos": "hours"}, 168)]
+    for number, workload in enumerate(workloads):
+        limit = workload.limit_mebibytes * MIB
+        for _ in range(4):
+            template_hash, suffix = ("".join(rng.choices(NAME_LETTERS, k=k)) for k in (10, 5))
+            pod = f"{workload.name}-{template_hash}-{suffix}"
+            labels = {"container": "app", "namespace": workload.namespace, "pod": pod}
+            rss = int(limit * (0.98 if number % 100 < 3 else rng.uniform(0.2, 0.6)))
+            working_set = limit if number % 100 >= 90 else rss + limit // 100
+            series.append((labels | {"memqos": "rss"}, rss))
+            series.append((labels | {"memqos": "working_set"}, working_set))
+    result = [{"metric": labels, "value": [1800000000, str(value)]} for labels, value in series]
+    response = {"status": "success", "data": {"resultType": "vector", "result": result}}
+    return json.dumps(response, separators=(",", ":"))

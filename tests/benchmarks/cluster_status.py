@@ -17,6 +17,7 @@ from statistics import median
 from tempfile import NamedTemporaryFile
 from typing import Any
 
+from tests.benchmarks._inputs import Workload
 from tests.support.cluster.control_plane import VERSION, ControlPlane, run_control_plane
 from tests.support.cluster.objects import node_object, pod_object
 from tests.support.kubelet.header import KUBELET_HEADER
@@ -31,13 +32,16 @@ SUMMARY = ROOT / "tests/data/usage/summary.json"
 PROPOSAL = KUBELET_HEADER + "memoryThrottlingFactor: 0.8"
 
 
-def make_pod(number: int, node: str) -> dict[str, Any]:
+def make_workload(number: int) -> Workload:
+    """Return the name and the sizes of a Deployment."""
+    request = 64 + number % 100
+    return Workload("default", f"app-{number}", request, 2 * request if number % 4 else request)
+
+
+def make_pod(number: int, node: str, replicas: int) -> dict[str, Any]:
     """Return a replica of a Deployment, with a few of the fields that real pods have."""
-    workload = number // REPLICAS
-    request = 64 + workload % 100
-    limit = 2 * request if workload % 4 else request
-    name = f"app-{workload}"
-    pod = pod_object(f"default/{name}-{number}", node, f"{request}Mi", f"{limit}Mi", name)
+    namespace, name, request, limit = make_workload(number // replicas)
+    pod = pod_object(f"{namespace}/{name}-{number}", node, f"{request}Mi", f"{limit}Mi", name)
     pod["spec"]["volumes"] = [{"name": "config", "configMap": {"name": name}}]
     pod["spec"]["containers"][0] |= {
         "env": [{"name": f"SETTING_{index}", "value": "value"} for index in range(3)],
@@ -46,7 +50,7 @@ def make_pod(number: int, node: str) -> dict[str, Any]:
     return pod
 
 
-def populate(plane: ControlPlane, nodes: int, pods: int) -> None:
+def populate(plane: ControlPlane, nodes: int, pods: int, replicas: int = REPLICAS) -> None:
     """Create the nodes and spread the pods evenly over them."""
     config = json.loads(CONFIGZ.read_text())["kubeletconfig"]
     addresses = {
@@ -59,7 +63,7 @@ def populate(plane: ControlPlane, nodes: int, pods: int) -> None:
     )
     plane.create_all(
         "/api/v1/namespaces/default/pods",
-        (make_pod(number, f"node-{number % nodes}") for number in range(pods)),
+        (make_pod(number, f"node-{number % nodes}", replicas) for number in range(pods)),
     )
     real = json.loads(SUMMARY.read_text())
     plane.kubelets.summaries.update({key: real | {"pods": []} for key in addresses.values()})

@@ -17,8 +17,10 @@ from tests.benchmarks._inputs import (
     make_manifests,
     make_node,
     make_node_root,
+    make_peaks,
     make_pinned_node,
     make_recording,
+    make_workloads,
 )
 from tests.benchmarks._large_inputs import (
     AUDIT_NOISE,
@@ -75,6 +77,12 @@ def write_deployments(directory: Path, count: int) -> Path:
 def plan_cgroups(directory: Path, deployments: int) -> Command:
     options = ("--kubelet-config", write_config(directory), "--capacity", "memory=64Gi")
     return (*MEMQOS, "plan-cgroups", "-f", write_deployments(directory, deployments), *options)
+
+
+def plan_with_peaks(directory: Path, deployments: int) -> Command:
+    path = directory / "peaks.json"
+    path.write_text(make_peaks(make_workloads(deployments)))
+    return (*plan_cgroups(directory, deployments), "--peaks", path)
 
 
 def write_kustomizations(directory: Path, count: int) -> Path:
@@ -228,6 +236,10 @@ SPLIT_JOURNAL = Case("Python splitting each line into words", split_journal, 200
 COMPARISONS = (
     versus_kubectl(100),
     versus_kubectl(3000),
+    (
+        Case("`plan-cgroups --peaks`, {} Deployments", plan_with_peaks, 5000),
+        Case("The same plan without peaks", plan_cgroups, 5000),
+    ),
     (
         Case("`plan-cgroups`, {} kustomizations", plan_repository, 50),
         Case("`kustomize build` for each, piped into one plan", render_and_pipe, 50),
