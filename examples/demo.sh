@@ -41,6 +41,9 @@ show 0 1 memqos validate-checkpoint --root node
 
 echo "# 2. Memory QoS (KEP-2570)"
 echo "# kubelet can protect memory requests and throttle containers near their limits."
+echo "# A week of peak usage from Prometheus shows which throttling factor is safe."
+show 1 3 memqos plan-cgroups examples/rollout/shop.yaml \
+    --peaks examples/rollout/peaks.json --memory-throttling-factor 0.9
 echo "# This CI check finds a workload that a proposed configuration puts at risk."
 show 1 3 memqos plan-cgroups examples/ci/pods.yaml \
     --kubelet-config examples/ci/kubelet-next.yaml --capacity 64Gi --fail-on warning

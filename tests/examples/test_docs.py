@@ -71,6 +71,7 @@ PROSE_INPUTS = {
     "validate-checkpoint": ["--root=before.tar.gz"],
 }
 DAEMONS = ("serve-metrics", "watch-oom")
+DEMO_VERDICTS = ["OK", "FAIL", "OK", "OK", "OK", "FAIL", "FAIL", "OK"]
 
 
 def page_id(page: Path) -> str:
@@ -241,8 +242,9 @@ def test_demo_shows_all_three_subsystems() -> None:
 
     output = subprocess.check_output(["bash", EXAMPLES / "demo.sh"], env=environment, text=True)
 
-    assert verdicts(output) == ["OK", "FAIL", "OK", "OK", "OK", "FAIL", "OK"]
+    assert verdicts(output) == DEMO_VERDICTS
     assert "108Mi" in output  # 44Mi + 64Mi
+    assert re.search(r"shop/api .* 955Mi .* 947.2Mi", output)  # 256Mi + 0.9 * (1Gi - 256Mi)
     assert "486.4Mi" in output  # 256Mi + 0.9 * (512Mi - 256Mi)
     assert "[min-equals-max]" in output
     assert "would fire 1 time" in output
@@ -257,7 +259,7 @@ def test_commands_of_the_demo_can_be_pasted_in_a_clone(
 
     outputs = [run_command(line) for line in re.findall(r"^show \d \d (.*)", script, re.MULTILINE)]
 
-    assert verdicts("".join(map(str, outputs))) == ["OK", "FAIL", "OK", "OK", "OK", "FAIL", "OK"]
+    assert verdicts("".join(map(str, outputs))) == DEMO_VERDICTS
 
 
 @pytest.mark.parametrize("page", PAGES, ids=page_id)

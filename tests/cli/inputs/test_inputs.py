@@ -18,6 +18,7 @@ OPTIONS = {
     "`--iomem`": (*STATE, "--machine-info", "{machine}", "--iomem", "{}"),
     "`plan-cgroups -f`": ("plan-cgroups", "--capacity", "memory=16Gi", "--quiet", "-f", "{}"),
     "`--node-file`": ("plan-cgroups", "-f", "{pods}", "--allow-empty", "--node-file", "{}"),
+    "`--peaks`": ("plan-cgroups", "-f", "{pods}", "--allow-empty", "--peaks", "{}"),
     "`check-oom-config`": ("check-oom-config", "{}"),
     "`replay-oom`": ("replay-oom", "{}"),
     "`explain-oom`": ("explain-oom", "{}"),

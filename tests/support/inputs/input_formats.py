@@ -42,6 +42,11 @@ EVICTION = {
     "reason": "Evicted",
     "message": "The node was low on resource: memory.",
 }
+_LABELS = {"namespace": "default", "pod": "p", "container": "c"}
+_SERIES = [
+    {"metric": _LABELS | {"memqos": name}, "value": [0, "1"]} for name in ("rss", "working_set")
+]
+PEAKS = {"status": "success", "data": {"resultType": "vector", "result": _SERIES}}
 INPUTS = {
     "KubeletConfiguration": json.dumps(TYPED),
     "`configz`": json.dumps({"kubeletconfig": CONFIG}),
@@ -65,6 +70,7 @@ INPUTS = {
     "OOMConfig": json.dumps(OOM_CONFIG),
     "PodList": json.dumps(PODS),
     "Node": json.dumps({"kind": "Node", "metadata": {"name": "n"}, "status": {}}),
+    "Prometheus' response to the query for peaks": json.dumps(PEAKS),
     "checkpoint": (REPORTS / "memory-manager" / "overcommitted-state.json").read_text(),
     "kubelet's log": (REPORTS / "memory-manager" / "journal.txt").read_text(),
     "cAdvisor's MachineInfo": json.dumps(MACHINE_INFO),
