@@ -109,6 +109,7 @@ def test_api_server_accepts_the_pod_after_all_edits(control_plane: ControlPlane)
     assert not rejections, "\n".join(rejections)
     codes_with_edits = (
         "empty-pod-resources",
+        "go-limit-above-high",
         "limit-below-page",
         "min-equals-max",
         "near-memory-high",
