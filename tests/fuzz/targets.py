@@ -16,7 +16,7 @@ from random import Random
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
-from memqos import parse_iomem, parse_manifests, parse_oom_config
+from memqos import parse_iomem, parse_manifests, parse_oom_config, plan_cgroups
 from memqos.adapters.fs.archive import Archive, Listing
 from memqos.adapters.fs.inputs import decode_input
 from memqos.adapters.oom.reader import read_history
@@ -167,6 +167,12 @@ def as_file(read: Callable[[str], object]) -> Callable[[bytes], object]:
             read(file.name)
 
     return run
+
+
+def plan_with_peaks(response: str) -> None:
+    """Read Prometheus' response, and compare its peaks with the workloads of the seeds."""
+    pods = (CASES / "plan-cgroups/former-pod-had-the-peak/apps.yaml").read_text()
+    plan_cgroups({"memoryThrottlingFactor": 0.9}, pods=pods, peaks=response).to_dict()
 
 
 def replay_file(name: str) -> None:
@@ -465,6 +471,11 @@ TARGETS = (
             "some avg10=0.00 avg60=1.50 avg300=0.00 total=7\n"
             "full avg10=0.00 avg60=1.50 avg300=0.00 total=1\n"
         ),
+    ),
+    Target(
+        "peaks",
+        text(plan_with_peaks),
+        files("tests/data/reports/plan-cgroups/former-pod-had-the-peak/p*.json"),
     ),
     Target("summary", plain(parse_summary), files("tests/data/usage/summary.json")),
     Target(

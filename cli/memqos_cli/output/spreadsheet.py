@@ -11,10 +11,14 @@ from typing import Final
 from memqos_cli.output.terminal import printable
 
 
+_MONTH: Final = (
+    "jan(?:uary)?|feb(?:ruary)?|mar(?:ch)?|apr(?:il)?|may|june?|july?|aug(?:ust)?|"
+    "sep(?:t|tember)?|oct(?:ober)?|nov(?:ember)?|dec(?:ember)?"
+)
 # The start of text that a spreadsheet would run or convert, such as =A1, 1e5, true or mar-1. In
 # some locales, a semicolon starts a cell too.
 _NOT_TEXT: Final = re.compile(
-    r"^(?=[^a-z]|(?:true|false)$|(?:jan|feb|ma[ry]|apr|ju[nl]|aug|sep|oct|nov|dec)[a-z]*-?[\d-]+$)"
+    rf"^(?=[^a-z]|(?:true|false|(?:{_MONTH})[\d-]+)$)"
     r'|(?<=;)(?=[ "]*[=+@-])',
     re.IGNORECASE,
 )
