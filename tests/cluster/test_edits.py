@@ -113,6 +113,7 @@ def test_api_server_accepts_the_pod_after_all_edits(control_plane: ControlPlane)
         "limit-below-page",
         "min-equals-max",
         "near-memory-high",
+        "near-memory-limit",
         "request-below-page",
         "request-near-limit",
         "would-stall",

@@ -111,6 +111,8 @@ def usage_findings(plan: Plan, replicas: Sequence[Measured]) -> Iterator[Finding
     """Check one container in the pods of one workload, which all get the same new limit."""
     new_limit = None
     for item in replicas:
+        if (item.target.own_limit or plan.node.page_size) < plan.node.page_size:
+            continue  # Its unit is wrong, for which limit-below-page has the fix.
         risk, sample = _worst_risk(item)
         if risk is not _Risk.NONE:
             new_limit = new_limit or max(_needed_limit(plan, each) for each in replicas)

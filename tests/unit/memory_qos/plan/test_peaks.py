@@ -222,6 +222,15 @@ def test_container_that_requests_its_limit_keeps_doing_so() -> None:
     assert list(finding.advice.edits[0].fields.values()) == ["320Mi", "320Mi"]
 
 
+def test_limit_with_a_wrong_unit_gets_no_second_fix() -> None:
+    report = plan_with([workload("db", None, "512m")], peak("shop/db-0", 288)).report
+
+    assert ([item.code for item in report.failures()], about_usage(report)) == (
+        ["limit-below-page"],
+        [],
+    )
+
+
 def test_fix_for_an_old_pod_does_not_lower_the_limit_of_the_template() -> None:
     pods = [running(name, "StatefulSet", "db") for name in ("db-0", "db-1")]
     pods[1]["spec"]["containers"] = [sized("100Mi", "1Gi")]
