@@ -3,7 +3,7 @@
 1. `search` says what each file that was found is for.
 2. `choose` picks the next `targets`: deployed folders, the `requests` for releases, and whatever
    nothing deploys.
-3. `output` reads what Helm or Kustomize has printed for each, and `state` lists it as a step. It
+3. `outcomes` reads what Helm or Kustomize has printed for each, and `state` lists it as a step. It
    can have more deployers, so steps 2 and 3 repeat.
 4. `review` looks for what rendering does not show, and joins all manifests into one `Scan`.
 5. `report` turns the `problems` into findings. `memqos.memory_qos.plan` then checks the pods.

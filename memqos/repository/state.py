@@ -10,7 +10,7 @@ from attrs import evolve, frozen
 
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.repository.charts.chart import Chart
-from memqos.repository.output.outcome import Outcome
+from memqos.repository.outcomes.outcome import Outcome
 from memqos.repository.problems import Problem
 from memqos.repository.releases.model import Declaration
 from memqos.repository.releases.references import References

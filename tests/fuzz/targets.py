@@ -85,7 +85,7 @@ from memqos.repository.kustomizations.unmatched_patches import (
     UnmatchedPatch,
     patches_without_target,
 )
-from memqos.repository.output.cache_rules import has_plain_secret, reads_clock
+from memqos.repository.outcomes.cache_rules import has_plain_secret, reads_clock
 from memqos.repository.releases.flux_artifacts import original_of
 from memqos.repository.releases.model import Declaration, OutOfScopeError, Provenance
 from memqos.repository.releases.secrets import has_plain_values, secret_text

@@ -17,7 +17,7 @@ from typing import NamedTuple
 from memqos import __version__
 from memqos.adapters.fs.files import read_file
 from memqos.adapters.repository.workspace import MAX_BYTES, Workspace
-from memqos.repository.output.cache_rules import has_plain_secret, reads_clock
+from memqos.repository.outcomes.cache_rules import has_plain_secret, reads_clock
 
 
 # Go records the main package of a program. A wrapper has none of these, even if it is compiled, as

@@ -20,8 +20,8 @@ from memqos.adapters.repository.chart_store import ChartStore
 from memqos.adapters.repository.workspace import Workspace, open_workspace
 from memqos.repository.charts.chart import Chart
 from memqos.repository.charts.dependencies import missing_errors
+from memqos.repository.charts.helm_output import MARKER, MARKER_FILE
 from memqos.repository.charts.helmignore import HELMIGNORE, is_ignored, parse_helmignore
-from memqos.repository.charts.output import MARKER, MARKER_FILE
 
 
 # A pull request can have many charts that link to one large file, which must not fill the disk.

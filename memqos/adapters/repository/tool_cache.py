@@ -19,7 +19,7 @@ from memqos.adapters.repository.cache_directory import CacheDirectory, controlli
 from memqos.adapters.repository.cache_keys import ToolFiles, run_key
 from memqos.adapters.repository.git import PrivatePaths
 from memqos.errors import MemqosError
-from memqos.repository.output.cache_rules import has_plain_secret
+from memqos.repository.outcomes.cache_rules import has_plain_secret
 from memqos.repository.search.inventory import Inventory
 from memqos.repository.targets import Target
 

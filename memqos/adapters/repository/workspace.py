@@ -16,7 +16,7 @@ from memqos.adapters.fs.files import host_io_error
 from memqos.adapters.repository.boundary import require_inside
 from memqos.errors import HostIOError, InputError
 from memqos.repository.files.paths import is_inside
-from memqos.repository.kustomizations.output import COPY
+from memqos.repository.kustomizations.kustomize_output import COPY
 
 
 MAX_FILES = 50_000

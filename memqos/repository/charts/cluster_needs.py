@@ -13,7 +13,7 @@ from attrs import evolve
 
 from memqos.repository.charts.chart import Chart
 from memqos.repository.charts.contents import Contents
-from memqos.repository.charts.output import failed_lines
+from memqos.repository.charts.helm_output import failed_lines
 from memqos.repository.files.errors import MissingAPIError, RenderError
 from memqos.repository.files.facts import Facts
 

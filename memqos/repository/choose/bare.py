@@ -16,7 +16,7 @@ from memqos.repository.choose.history import History, Round
 from memqos.repository.files.facts import Facts, File, text_of
 from memqos.repository.files.paths import is_below
 from memqos.repository.kustomizations.model import Kustomization
-from memqos.repository.output.outcome import Outcome
+from memqos.repository.outcomes.outcome import Outcome
 from memqos.repository.releases.declarations import may_declare_release, names_release_api
 from memqos.repository.search.inventory import Inventory, Skipped, SkipReason
 from memqos.repository.state import Rendering

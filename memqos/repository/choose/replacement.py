@@ -11,7 +11,7 @@ from collections import defaultdict
 from attrs import evolve
 
 from memqos.repository.kustomizations.model import Kustomization
-from memqos.repository.output.outcome import Outcome
+from memqos.repository.outcomes.outcome import Outcome
 from memqos.repository.problems import Problem
 from memqos.repository.state import Rendering, Step
 

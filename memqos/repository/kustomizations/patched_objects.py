@@ -24,8 +24,8 @@ from memqos.manifests.tracing.patches import Patch, is_supported_pattern, select
 from memqos.reporting.findings import Location
 from memqos.repository.kustomizations.fields import has_helm_charts, is_component, key_in
 from memqos.repository.kustomizations.known_fields import KnownFields, PatchLine, WrittenPatch
+from memqos.repository.kustomizations.kustomize_output import split_objects
 from memqos.repository.kustomizations.model import Kustomization
-from memqos.repository.kustomizations.output import split_objects
 
 
 #: The location of a patch that a deployer has added to a kustomization.

@@ -14,8 +14,12 @@ from typing import Any
 from memqos.base._util import parse_int
 from memqos.formats.fields import map_strings
 from memqos.repository.kustomizations.fields import key_in, with_items
+from memqos.repository.kustomizations.kustomize_output import (
+    CHART_OUTPUTS,
+    NEAR_FILES,
+    split_objects,
+)
 from memqos.repository.kustomizations.model import Original
-from memqos.repository.kustomizations.output import CHART_OUTPUTS, NEAR_FILES, split_objects
 
 
 # In the origin annotation of an object, the numbers of its chart and of its file there.

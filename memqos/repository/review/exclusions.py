@@ -13,7 +13,7 @@ from functools import partial
 from memqos.base._util import group_by
 from memqos.repository.choose.bare import parts_of
 from memqos.repository.files.facts import Facts, File, for_each, text_of
-from memqos.repository.output.outcome import Outcome
+from memqos.repository.outcomes.outcome import Outcome
 from memqos.repository.problems import InvalidValue, Problem
 from memqos.repository.search.inventory import Inventory
 from memqos.repository.state import Rendering, Step

@@ -20,9 +20,9 @@ from memqos.repository.files.facts import Facts, find_line, for_each
 from memqos.repository.files.omissions import list_paths
 from memqos.repository.files.paths import is_inside
 from memqos.repository.kustomizations.model import Kustomization
-from memqos.repository.output.outcome import Outcome
-from memqos.repository.output.size_origins import with_size_origins
-from memqos.repository.output.unknown_values import without_installed_sizes
+from memqos.repository.outcomes.outcome import Outcome
+from memqos.repository.outcomes.size_origins import with_size_origins
+from memqos.repository.outcomes.unknown_values import without_installed_sizes
 from memqos.repository.problems import Problem
 from memqos.repository.releases.model import WrittenError
 from memqos.repository.report.coverage import count_hidden_releases

@@ -17,7 +17,7 @@ from memqos.manifests.reader import read_argument
 from memqos.memory_qos.plan.targets import plan_targets
 from memqos.repository.files.paths import Paths
 from memqos.repository.kustomizations.fields import is_remote
-from memqos.repository.kustomizations.output import kustomize_documents
+from memqos.repository.kustomizations.kustomize_output import kustomize_documents
 from tests.support.commands.permissions import unreadable
 from tests.support.commands.program import memqos
 from tests.support.kubelet.files import HEADER

@@ -3,7 +3,7 @@
 import pytest
 
 from memqos.repository.charts.contents import ChartContents
-from memqos.repository.charts.output import in_fixed_order
+from memqos.repository.charts.helm_output import in_fixed_order
 from memqos.repository.charts.references import without_comments
 from memqos.repository.releases.declarations import may_declare_release
 

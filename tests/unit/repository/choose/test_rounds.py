@@ -19,7 +19,7 @@ from memqos.repository.files.facts import Facts, File, FileContent
 from memqos.repository.files.paths import Paths
 from memqos.repository.kustomizations.edits import Edited
 from memqos.repository.kustomizations.model import Inputs, Kustomization, Original
-from memqos.repository.output.outcome import Outcome
+from memqos.repository.outcomes.outcome import Outcome
 from memqos.repository.releases.model import Declaration, Provenance, Route
 from memqos.repository.search.inventory import Inventory, ScanOptions
 from memqos.repository.state import Rendering

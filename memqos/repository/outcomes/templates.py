@@ -12,7 +12,7 @@ from memqos.manifests.tracing.templates import NamedPaths, Template
 from memqos.repository.charts.chart import Chart
 from memqos.repository.charts.contents import Contents
 from memqos.repository.files.facts import Facts, File, FileContent
-from memqos.repository.output.outcome import Outcome
+from memqos.repository.outcomes.outcome import Outcome
 from memqos.repository.search.inventory import Inventory
 
 

@@ -14,7 +14,7 @@ from memqos.manifests.crds import has_only_crds
 from memqos.manifests.objects import iterate_containers
 from memqos.manifests.pod_counts import UNKNOWN_COUNT
 from memqos.manifests.wrong_keys import SIDES
-from memqos.repository.charts.output import MARKER_FILE, SEPARATOR
+from memqos.repository.charts.helm_output import MARKER_FILE, SEPARATOR
 from memqos.repository.releases.placeholders import has_placeholder
 
 

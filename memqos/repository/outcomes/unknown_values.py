@@ -28,11 +28,11 @@ from memqos.repository.charts.contents import Contents
 from memqos.repository.charts.keys import deciding_values
 from memqos.repository.files.errors import Cause
 from memqos.repository.files.facts import Facts
-from memqos.repository.kustomizations.output import split_objects
-from memqos.repository.output.size_origins import with_places
+from memqos.repository.kustomizations.kustomize_output import split_objects
+from memqos.repository.outcomes.size_origins import with_places
 from memqos.repository.problems import Identity, Problem, render_problem
+from memqos.repository.releases.installed_objects import as_installed
 from memqos.repository.releases.model import Declaration, undefined_variable
-from memqos.repository.releases.output import as_installed
 from memqos.repository.releases.placeholders import (
     default_numbers,
     has_placeholder,

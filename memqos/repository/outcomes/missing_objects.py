@@ -19,7 +19,7 @@ from memqos.repository.kustomizations.patched_objects import (
     PatchedObject,
     PatchedObjects,
 )
-from memqos.repository.output.unknown_values import DeployedObject, deployed_objects
+from memqos.repository.outcomes.unknown_values import DeployedObject, deployed_objects
 from memqos.repository.problems import Identity, Problem
 from memqos.repository.releases.variables import SubstitutedSize
 from memqos.repository.search.inventory import Inventory

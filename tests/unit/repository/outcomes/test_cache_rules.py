@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from memqos.repository.output.cache_rules import has_plain_secret, reads_clock
+from memqos.repository.outcomes.cache_rules import has_plain_secret, reads_clock
 
 
 SECRET = "kind: Secret\nstringData: {a: b}\n"

@@ -22,18 +22,18 @@ from memqos.manifests.names import PLACEHOLDER
 from memqos.manifests.reader import Entry, Role, read_manifests
 from memqos.reporting.advice import Command
 from memqos.repository.charts.chart import Chart
-from memqos.repository.charts.output import helm_documents
+from memqos.repository.charts.helm_output import helm_documents
 from memqos.repository.files.errors import Cause, RenderError
+from memqos.repository.kustomizations.kustomize_output import kustomize_documents
 from memqos.repository.kustomizations.missing_parts import MissingPart
 from memqos.repository.kustomizations.model import Kustomization
-from memqos.repository.kustomizations.output import kustomize_documents
 from memqos.repository.kustomizations.patched_objects import PatchedObjects
-from memqos.repository.output.missing_objects import read_missing_objects
-from memqos.repository.output.unknown_values import deployed_objects
+from memqos.repository.outcomes.missing_objects import read_missing_objects
+from memqos.repository.outcomes.unknown_values import deployed_objects
 from memqos.repository.problems import Identity, Problem, object_problem, render_problem
 from memqos.repository.releases.declarations import declarations_in
+from memqos.repository.releases.installed_objects import as_installed, without_crds
 from memqos.repository.releases.model import Declaration, WrittenError, unbuilt_folder
-from memqos.repository.releases.output import as_installed, without_crds
 from memqos.repository.releases.variables import SubstitutedSize
 from memqos.repository.search.inventory import Inventory
 from memqos.repository.targets import Target

@@ -2,7 +2,7 @@
 
 import pytest
 
-from memqos.repository.releases.output import HelmObjects, without_crds
+from memqos.repository.releases.installed_objects import HelmObjects, without_crds
 
 
 CRD = b"apiVersion: apiextensions.k8s.io/v1\nkind: CustomResourceDefinition\nspec: {}\n"
