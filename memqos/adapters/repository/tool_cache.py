@@ -94,17 +94,17 @@ class ToolCache:
         if self._directory is None:
             return False
         charts = (chart.provenance.name for chart in target.charts if chart)
-        names = {target.provenance.name, *charts, *target.sources}
+        names = {target.provenance.name, *charts, *target.suppliers}
         if target.provenance.route.has_secrets or not names.isdisjoint(self._private_names):
             return True
-        return any(map(self._is_private_file, target.sources))
+        return any(map(self._is_private_file, target.suppliers))
 
     def _reads_private_path(self, files: ToolFiles) -> bool:
         workspace = files.workspace
         return any(self._has_private_path(real, workspace.root) for real in workspace.originals)
 
     def _check_file(self, name: str) -> bool:
-        """Return whether one of `Target.sources` is a private file, or a pipe."""
+        """Return whether one of `Target.suppliers` is a private file, or a pipe."""
         if os.path.isdir(name) or not (name == "-" or os.path.lexists(name)):
             return False  # It is the name of a target.
         real = os.path.realpath(name)

@@ -62,7 +62,7 @@ def waiting_overlays(state: Rendering) -> list[Kustomization]:
 
 def _untried_overlays(state: Rendering) -> Iterator[tuple[str, Kustomization]]:
     """Yield the kustomizations that were tried neither bare nor as they are deployed."""
-    sources = (outcome.target.source for outcome in state.outcomes if not outcome.leaves_bare)
+    sources = (outcome.target.tool_input for outcome in state.outcomes if not outcome.leaves_bare)
     tried = {source.extent for source in sources if isinstance(source, Kustomization)}
     return (pair for pair in state.inventory.kustomizations.items() if pair[1].real not in tried)
 
@@ -78,7 +78,7 @@ def _untried_charts(found: Sequence[Chart], state: Rendering) -> list[Chart]:
 def _settled_overlays(state: Rendering) -> Iterator[tuple[Outcome, Kustomization]]:
     """Yield the kustomizations whose bases need no rendering of their own."""
     for outcome in state.outcomes:
-        source = outcome.target.source
+        source = outcome.target.tool_input
         if isinstance(source, Kustomization) and (outcome.manifests or outcome.is_trial):
             yield outcome, source
 
@@ -91,13 +91,13 @@ def as_trials(outcomes: Sequence[Outcome], state: Rendering) -> Sequence[Outcome
     inventory = state.inventory
     if not inventory.options.must_render:
         return outcomes
-    failed = (item.target.source for item in state.outcomes if item.has_failed)
+    failed = (item.target.tool_input for item in state.outcomes if item.has_failed)
     parts = {file for source in failed for file in parts_of(source, inventory)}
     kept = []
     for outcome in outcomes:
         target = outcome.target
         is_bare = not (target.deployment or target.identity.release)
-        if outcome.manifests and is_bare and target.source.file in parts:
+        if outcome.manifests and is_bare and target.tool_input.file in parts:
             kept.append(Outcome(target, problems=outcome.problems, is_trial=True))
         else:
             kept.append(outcome)

@@ -254,7 +254,7 @@ def _with_targets(
 def _suffixes(deployments: Sequence[Deployment], state: Rendering) -> Iterator[str]:
     """Yield what tells each apart from the earlier ones for its folder, if there are any."""
     targets = (outcome.target for outcome in state.outcomes)
-    used = {(item.source.directory, item.suffix) for item in targets if item.deployment}
+    used = {(item.tool_input.directory, item.suffix) for item in targets if item.deployment}
     for deployment in deployments:
         deployer, source = deployment.deployer, deployment.source
         directory = source.directory if source else ""

@@ -87,14 +87,14 @@ def ready_to_build(chosen: Round, inventory: Inventory, facts: Facts) -> Round:
 
 def _chart_requests(inventory: Inventory, facts: Facts, target: Target) -> list[Request]:
     """Return one request for each entry of ``helmCharts``."""
-    if isinstance(target.source, Chart) or target.source.error:
+    if isinstance(target.tool_input, Chart) or target.tool_input.error:
         return []
 
     def request_for(item: Declaration) -> Request:
         return next(iter(read_requests(item, References(()), inventory, facts)), Request(item))
 
     namespace = target.deployment.folder.default_namespace if target.deployment else ""
-    entries = chart_entries(target.source, target.provenance, namespace)
+    entries = chart_entries(target.tool_input, target.provenance, namespace)
     counts: Counter[str] = Counter()
     return for_each(request_for, [_numbered(item, counts) for item in entries])
 

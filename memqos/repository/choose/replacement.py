@@ -36,7 +36,7 @@ def without_replaced(state: Rendering) -> Rendering:
 def files_taken_from_plain(state: Rendering) -> set[str]:
     """Return the real paths of the files that only a deployer lists, and no kustomization."""
     outcomes = (outcome for outcome in state.outcomes if outcome.deployed_paths)
-    sources = (outcome.target.source for outcome in outcomes)
+    sources = (outcome.target.tool_input for outcome in outcomes)
     files = {
         file
         for item in sources

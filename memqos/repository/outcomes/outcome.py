@@ -148,7 +148,7 @@ def _failure(target: Target, error: MemqosError, inventory: Inventory) -> Outcom
 
 def documents_of(target: Target, output: ToolOutput, inventory: Inventory) -> Iterator[Document]:
     """Parse the output of a target. `Document.template` names the source of each document."""
-    source = target.source
+    source = target.tool_input
     if not isinstance(source, Chart):
         text = without_schemas(output.text)
         documents = kustomize_documents(source, text, inventory.paths, target.file)
@@ -252,7 +252,7 @@ def _owner_of(file: str, target: Target, inventory: Inventory) -> Identity:
 
     In a folder without a kustomization, that is the file, or the kustomization that includes it.
     """
-    source, real = target.source, inventory.paths.real(file)
+    source, real = target.tool_input, inventory.paths.real(file)
     if isinstance(source, Chart) or not source.is_listing:
         return target.identity
     bases = filter(None, map(inventory.kustomizations.get, sorted(source.listed_paths)))
@@ -293,7 +293,7 @@ def _without_unknown_namespaces(manifests: ManifestSet) -> ManifestSet:
 
 def _command(target: Target, problem: Problem, kube_version: str | None) -> Command:
     """Return the command that renders a target, or else reproduces or corrects its error."""
-    source, error = target.source, problem.error
+    source, error = target.tool_input, problem.error
     if isinstance(error, RenderError) and error.cause is Cause.OUTGROWN_LOCK and error.location:
         chart = posixpath.dirname(error.location.file) or "."
         return Command(("helm", "dependency", "update", _as_argument(chart)))
@@ -323,7 +323,7 @@ def _as_argument(path: str) -> str:
 
 def files_to_parse(outcome: Outcome, inventory: Inventory) -> list[str]:
     """Return the sources that must be valid YAML, if a warning could hide a syntax error."""
-    source = outcome.target.source
+    source = outcome.target.tool_input
     is_listed = isinstance(source, Chart) and inventory.listed_values(source.directory) is not None
     if not any(_is_about(outcome.target, item, is_listed=is_listed) for item in outcome.problems):
         return []

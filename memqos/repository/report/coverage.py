@@ -67,7 +67,7 @@ def count_hidden_releases(state: Rendering, facts: Facts) -> int:
     for target in (outcome.target for outcome in failed):
         patches = {state.inventory.paths.real(patch.location.file) for patch in target.patches}
         paths = set(target.manifest_files) - patches - state.used_real_paths
-        files.update(File(path, target.source.root) for path in paths)
+        files.update(File(path, target.tool_input.root) for path in paths)
     facts.require(files)
     return sum(len(_RELEASE_LINE.findall(text_of(file, facts))) for file in files)
 

@@ -37,7 +37,7 @@ def as_read_by_charts(
     # A chart is listed once for each set of values. Most scans do not need to read any.
     charts = state.charts | downloaded if suspects else {}
     facts.require(Contents(chart) for chart in charts.values() if not chart.remote)
-    for tried in group_by(charts, lambda target: paths.real(target.source.directory)):
+    for tried in group_by(charts, lambda target: paths.real(target.tool_input.directory)):
         first = charts[tried[0]]
         files = {paths.real(file) for target in tried for file in charts[target].values}
         if not first.remote:

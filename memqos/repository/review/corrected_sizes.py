@@ -85,7 +85,7 @@ def _builds_by_file(state: Rendering) -> dict[str, list[Target]]:
     builds = defaultdict(list)
     unproven = set(map(inventory.paths.real, inventory.named))
     for outcome in state.outcomes:
-        source = outcome.target.source
+        source = outcome.target.tool_input
         if not isinstance(source, Kustomization):
             continue
         files = _files_of(source, state)
@@ -114,7 +114,7 @@ def _unbuilt_roots(state: Rendering) -> Iterator[Kustomization]:
     for item in state.deployments:
         if item.source is None:
             directories.update(item.possible_folders(inventory.kustomizations, inventory))
-    sources = (target.source for target in state.manifests)
+    sources = (target.tool_input for target in state.manifests)
     directories -= {item.real for item in sources if isinstance(item, Kustomization)}
     return filter(None, map(inventory.kustomizations.get, directories))
 

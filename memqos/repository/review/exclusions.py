@@ -22,7 +22,7 @@ from memqos.repository.targets import Target
 
 def problems_with_exclusions(state: Rendering, facts: Facts) -> list[Problem]:
     """Return all problems with their `Problem.exclusions`, except for those that are excluded."""
-    failed = {item.target.source.file for item in state.outcomes if item.has_failed}
+    failed = {item.target.tool_input.file for item in state.outcomes if item.has_failed}
     lists = for_each(partial(_problems_of, failed, state.inventory, facts), state.steps)
     problems = [*_with_links(state.inventory), *(item for each in lists for item in each)]
     return _with_shared_exclusions(problems)
@@ -53,7 +53,7 @@ def _problems_of(
             if not inventory.is_excluded(file):
                 problems.append(problem._replace(exclusions=(file,)))
         elif problem.subject and step.has_failed:
-            parts = sorted(failed & parts_of(step.target.source, inventory))
+            parts = sorted(failed & parts_of(step.target.tool_input, inventory))
             problems.append(problem._replace(exclusions=(problem.subject.file, *parts)))
         else:
             problems.append(problem)
@@ -64,7 +64,7 @@ def _file_at_fault(value: InvalidValue, target: Target, facts: Facts) -> str:
     """Return the last patch that has a value, unless the file of its object has that too."""
     patches = (patch.location.file for patch in reversed(target.patches))
     for file in (value.file, *patches):
-        text = text_of(File(file, target.source.root), facts)
+        text = text_of(File(file, target.tool_input.root), facts)
         if all(word in text for word in value.words):
             return file
     return value.file

@@ -289,7 +289,7 @@ def _components(state: Rendering) -> Iterator[Skipped]:
         return
     deployed = filter(None, (item.source for item in state.deployments))
     used = _inputs_of((*inventory.kustomizations.values(), *deployed))
-    included = _inputs_of(target.source for target in state.manifests)
+    included = _inputs_of(target.tool_input for target in state.manifests)
     for component in inventory.components:
         # Kustomize can also build a component by itself, so any other can hide a workload.
         is_included = component.real in included

@@ -54,7 +54,7 @@ def files_with_amounts(state: Rendering) -> Iterator[File]:
             sources[file] = root
     for chart in state.charts.values():
         sources |= dict.fromkeys(values_files(chart, inventory), chart.root)
-    deployed = (outcome.target.source for outcome in state.outcomes if outcome.deployed_paths)
+    deployed = (outcome.target.tool_input for outcome in state.outcomes if outcome.deployed_paths)
     items = (*inventory.kustomizations.values(), *inventory.components, *deployed)
     opened = {
         (path, item.root): item.directory

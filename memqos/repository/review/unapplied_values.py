@@ -115,7 +115,7 @@ class UnappliedValues:
 
     def judge_trial(self, trial: Target, output: ToolOutput | MemqosError) -> Iterator[Finding]:
         """Yield a gap if a trial's last values file gives sizes that no other variant has."""
-        chart = cast("Chart", trial.source)
+        chart = cast("Chart", trial.tool_input)
         file = chart.values[-1]
         sizes = None
         if not isinstance(output, MemqosError):

@@ -93,7 +93,7 @@ class _Repository:
         return None if text is None else FileContent(text.encode())
 
     def _render(self, target):
-        objects = self.outputs[target.source.directory]
+        objects = self.outputs[target.tool_input.directory]
         if objects is None:
             return Outcome(target)
         declarations = (Declaration(body, target.file, target.provenance) for body in objects)
@@ -102,7 +102,7 @@ class _Repository:
 
 def _describe(target):
     deployer = target.deployment.deployer if target.deployment else target.identity.release
-    directory = target.source.directory
+    directory = target.tool_input.directory
     return f"{directory} for {deployer.name}" if deployer else directory
 
 
@@ -244,6 +244,9 @@ def test_helm_charts_are_built_with_their_kustomization(repository):
     ready = repository.decide(ready_to_build, chosen, repository.inventory)
 
     (target,) = ready.targets
-    assert [item and item.source.directory for item in target.charts] == ["app/charts/shop", None]
+    assert [item and item.tool_input.directory for item in target.charts] == [
+        "app/charts/shop",
+        None,
+    ]
     assert target.loads_any_file
     assert ready.steps[1].problems[0].cause is Cause.INVALID_RELEASE
