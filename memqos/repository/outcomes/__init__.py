@@ -1,1 +1,1 @@
-"""Step 3: read what Helm or Kustomize has printed for a target. Start with `outcome`."""
+"""Step 3: read what Helm or Kustomize has printed for a target. Start with `reading`."""

@@ -34,7 +34,7 @@ from memqos.repository.charts.keys import (
 )
 from memqos.repository.files.facts import Facts, File, FileContent
 from memqos.repository.files.paths import parents_of
-from memqos.repository.outcomes.outcome import ToolOutput, documents_of
+from memqos.repository.outcomes.tool_output import ToolOutput, documents_of
 from memqos.repository.releases.declarations import may_declare_release
 from memqos.repository.report.gaps import ChartEntry, unapplied_values
 from memqos.repository.review.other_tools import find_release_files

@@ -12,7 +12,8 @@ from memqos.repository.charts.contents import ChartContents, Contents
 from memqos.repository.files.facts import Facts, File, FileContent, MissingFactsError
 from memqos.repository.files.paths import Paths
 from memqos.repository.kustomizations.model import Inputs, Kustomization
-from memqos.repository.outcomes.outcome import ToolOutput, read_output
+from memqos.repository.outcomes.reading import read_output
+from memqos.repository.outcomes.tool_output import ToolOutput
 from memqos.repository.problems import Identity
 from memqos.repository.releases.model import Declaration, Folder, Provenance, Release, Route
 from memqos.repository.review.scan import Checks, review

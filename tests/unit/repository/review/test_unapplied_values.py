@@ -4,7 +4,7 @@ import pytest
 from attrs import evolve
 
 from memqos.repository.files.errors import Cause, RenderError
-from memqos.repository.outcomes.outcome import ToolOutput
+from memqos.repository.outcomes.tool_output import ToolOutput
 from memqos.repository.review.unapplied_values import UnappliedValues
 from tests.support.repository.gitops import limit, to_yaml
 from tests.support.repository.states import Repository, workload
