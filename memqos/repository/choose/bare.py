@@ -16,7 +16,7 @@ from memqos.repository.choose.history import History, Round
 from memqos.repository.files.facts import Facts, File, text_of
 from memqos.repository.files.paths import is_below
 from memqos.repository.kustomizations.model import Kustomization
-from memqos.repository.outcomes.outcome import Outcome
+from memqos.repository.outcomes.outcome import Ending, Outcome
 from memqos.repository.releases.declarations import may_declare_release, names_release_api
 from memqos.repository.search.inventory import Inventory, Skipped, SkipReason
 from memqos.repository.state import Rendering
@@ -62,7 +62,8 @@ def waiting_overlays(state: Rendering) -> list[Kustomization]:
 
 def _untried_overlays(state: Rendering) -> Iterator[tuple[str, Kustomization]]:
     """Yield the kustomizations that were tried neither bare nor as they are deployed."""
-    sources = (outcome.target.tool_input for outcome in state.outcomes if not outcome.leaves_bare)
+    outcomes = (item for item in state.outcomes if item.ending is not Ending.FAILED_AS_DEPLOYED)
+    sources = (outcome.target.tool_input for outcome in outcomes)
     tried = {source.extent for source in sources if isinstance(source, Kustomization)}
     return (pair for pair in state.inventory.kustomizations.items() if pair[1].real not in tried)
 
@@ -79,7 +80,7 @@ def _settled_overlays(state: Rendering) -> Iterator[tuple[Outcome, Kustomization
     """Yield the kustomizations whose bases need no rendering of their own."""
     for outcome in state.outcomes:
         source = outcome.target.tool_input
-        if isinstance(source, Kustomization) and (outcome.manifests or outcome.is_trial):
+        if isinstance(source, Kustomization) and outcome.ending in (Ending.RENDERED, Ending.TRIAL):
             yield outcome, source
 
 
@@ -91,14 +92,14 @@ def as_trials(outcomes: Sequence[Outcome], state: Rendering) -> Sequence[Outcome
     inventory = state.inventory
     if not inventory.options.must_render:
         return outcomes
-    failed = (item.target.tool_input for item in state.outcomes if item.has_failed)
+    failed = (item.target.tool_input for item in state.outcomes if item.ending is Ending.FAILED)
     parts = {file for source in failed for file in parts_of(source, inventory)}
     kept = []
     for outcome in outcomes:
         target = outcome.target
         is_bare = not (target.deployment or target.identity.release)
         if outcome.manifests and is_bare and target.tool_input.file in parts:
-            kept.append(Outcome(target, problems=outcome.problems, is_trial=True))
+            kept.append(Outcome(target, Ending.TRIAL, problems=outcome.problems))
         else:
             kept.append(outcome)
     return kept

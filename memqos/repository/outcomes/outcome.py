@@ -7,6 +7,7 @@ so a problem is recorded instead of raised. The report later decides whether it 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from enum import Enum, auto
 
 from attrs import frozen
 
@@ -18,41 +19,44 @@ from memqos.repository.releases.variables import SubstitutedSize
 from memqos.repository.targets import Target
 
 
+class Ending(Enum):
+    """How the attempt to render a target has ended."""
+
+    RENDERED = auto()
+    TRIAL = auto()  # It has rendered, but only to show its problems. See `as_trials`.
+    FAILED = auto()  # Its tool has rejected it, or would have.
+    FAILED_AS_DEPLOYED = auto()  # Its deployer is the cause, so its bare files still count.
+
+
 @frozen(eq=False)
 class Outcome:
     """What became of a target.
 
     Attributes:
         target: The target.
-        manifests: Its valid objects, or None if it was not rendered.
+        ending: Whether it has rendered.
+        manifests: Its valid objects, if the ending is `Ending.RENDERED`.
         problems: Why it was not rendered, or what is wrong with single objects.
         declarations: The deployers in its output, and the objects that those can refer to.
         used_files: The files that an object in its output came from.
-        leaves_bare: Whether it failed because of its deployer, so that the bare files still count.
-        build_failure: Why it failed, if those files lack at most its namespace and variables.
+        build_failure: Why it failed as deployed, if its bare files lack at most the namespace and
+            the variables. `with_build_failures` later decides whether that matters.
         sizes: The sizes in its output that variables have supplied.
         replaced_sizes: The sizes in the output of its chart that patches have removed.
         uncertain_files: The real paths of the patches with a value that a missing object may have,
             although its partial object lacks it.
-        is_trial: Whether it has rendered, but only to show its problems. See `as_trials`.
     """
 
     target: Target
+    ending: Ending
     manifests: ManifestSet | None = None
     problems: tuple[Problem, ...] = ()
     declarations: tuple[Declaration, ...] = ()
     used_files: frozenset[str] = frozenset()
-    leaves_bare: bool = False
     build_failure: Problem | None = None
     sizes: Sequence[SubstitutedSize] = ()
     replaced_sizes: Sizes = frozenset()
     uncertain_files: frozenset[str] = frozenset()
-    is_trial: bool = False
-
-    @property
-    def has_failed(self) -> bool:
-        """Whether its tool has rejected it, or would have, and not only because of a deployer."""
-        return not (self.manifests or self.leaves_bare or self.is_trial)
 
     @property
     def deployed_paths(self) -> set[str]:

@@ -17,7 +17,7 @@ from memqos.repository.charts.chart import Chart
 from memqos.repository.files.errors import Cause, RenderError
 from memqos.repository.outcomes.commands import command_for
 from memqos.repository.outcomes.missing_objects import read_missing_objects
-from memqos.repository.outcomes.outcome import Outcome
+from memqos.repository.outcomes.outcome import Ending, Outcome
 from memqos.repository.outcomes.tool_output import ToolOutput, documents_of
 from memqos.repository.outcomes.unknown_values import deployed_objects
 from memqos.repository.problems import Identity, Problem, object_problem, render_problem
@@ -52,21 +52,21 @@ def _failure(target: Target, error: MemqosError, inventory: Inventory) -> Outcom
     deployment = target.deployment
     if deployment is None or deployment.source is None:
         errors = [error, *error.others] if isinstance(error, RenderError) else [error]
-        return Outcome(
-            target, None, tuple(render_problem(target.identity, each) for each in errors)
-        )
+        problems = tuple(render_problem(target.identity, each) for each in errors)
+        return Outcome(target, Ending.FAILED, problems=problems)
     deployer = Identity.of_object(deployment.deployer)
     if isinstance(error, WrittenError):
-        return Outcome(target, problems=(render_problem(deployer, error),), leaves_bare=True)
+        problem = render_problem(deployer, error)
+        return Outcome(target, Ending.FAILED_AS_DEPLOYED, problems=(problem,))
     if not deployment.source.is_listing:  # The bare kustomization would fail in the same way.
         bare = target.identity._replace(name=target.provenance.route.family)
-        return Outcome(target, problems=(render_problem(bare, error),))
+        return Outcome(target, Ending.FAILED, problems=(render_problem(bare, error),))
 
     error = error if isinstance(error, MissingDependencyError) else unbuilt_folder(error)
     problem = render_problem(deployer, error)
     if target.edits.patches or target.edits.components or not deployment.was_searched(inventory):
-        return Outcome(target, problems=(problem,), leaves_bare=True)
-    return Outcome(target, leaves_bare=True, build_failure=problem)
+        return Outcome(target, Ending.FAILED_AS_DEPLOYED, problems=(problem,))
+    return Outcome(target, Ending.FAILED_AS_DEPLOYED, build_failure=problem)
 
 
 def _read_objects(target: Target, output: ToolOutput, inventory: Inventory) -> Outcome:
@@ -110,13 +110,14 @@ def _read_objects(target: Target, output: ToolOutput, inventory: Inventory) -> O
         if target.deployment:
             return _failure(target, unbuilt_folder(error), inventory)
         problems.append(render_problem(target.identity, error))
-        return Outcome(target, None, tuple(problems), tuple(declarations))
+        return Outcome(target, Ending.FAILED, None, tuple(problems), tuple(declarations))
     problems += (*missing.problems, *_remote_parts(target, inventory))
     manifests = _without_excluded(manifests, target, inventory)
     if target.chart:
         manifests = _without_unknown_namespaces(manifests)
     return Outcome(
         target,
+        Ending.RENDERED,
         evolve(manifests, description=target.description, partial_objects=tuple(missing.objects)),
         tuple(problems),
         tuple(declarations),

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from memqos.repository.files.errors import Cause
 from memqos.repository.files.facts import Facts, File, text_of
+from memqos.repository.outcomes.outcome import Ending
 from memqos.repository.problems import Identity, Problem
 from memqos.repository.state import Rendering
 
@@ -62,7 +63,7 @@ def count_coverage(
 
 def count_hidden_releases(state: Rendering, facts: Facts) -> int:
     """Count the HelmReleases that are written only in kustomizations that did not render."""
-    failed = (item for item in state.outcomes if not (item.manifests or item.leaves_bare))
+    failed = (item for item in state.outcomes if item.ending in (Ending.FAILED, Ending.TRIAL))
     files: set[File] = set()
     for target in (outcome.target for outcome in failed):
         patches = {state.inventory.paths.real(patch.location.file) for patch in target.patches}

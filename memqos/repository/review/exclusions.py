@@ -13,7 +13,7 @@ from functools import partial
 from memqos.base._util import group_by
 from memqos.repository.choose.bare import parts_of
 from memqos.repository.files.facts import Facts, File, for_each, text_of
-from memqos.repository.outcomes.outcome import Outcome
+from memqos.repository.outcomes.outcome import Ending, Outcome
 from memqos.repository.problems import InvalidValue, Problem
 from memqos.repository.search.inventory import Inventory
 from memqos.repository.state import Rendering, Step
@@ -22,7 +22,9 @@ from memqos.repository.targets import Target
 
 def problems_with_exclusions(state: Rendering, facts: Facts) -> list[Problem]:
     """Return all problems with their `Problem.exclusions`, except for those that are excluded."""
-    failed = {item.target.tool_input.file for item in state.outcomes if item.has_failed}
+    failed = {
+        item.target.tool_input.file for item in state.outcomes if item.ending is Ending.FAILED
+    }
     lists = for_each(partial(_problems_of, failed, state.inventory, facts), state.steps)
     problems = [*_with_links(state.inventory), *(item for each in lists for item in each)]
     return _with_shared_exclusions(problems)
@@ -52,7 +54,7 @@ def _problems_of(
             # Excluding a whole directory, such as a vendored base, does not excuse its objects.
             if not inventory.is_excluded(file):
                 problems.append(problem._replace(exclusions=(file,)))
-        elif problem.subject and step.has_failed:
+        elif problem.subject and step.ending is Ending.FAILED:
             parts = sorted(failed & parts_of(step.target.tool_input, inventory))
             problems.append(problem._replace(exclusions=(problem.subject.file, *parts)))
         else:

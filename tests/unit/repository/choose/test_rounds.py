@@ -19,7 +19,7 @@ from memqos.repository.files.facts import Facts, File, FileContent
 from memqos.repository.files.paths import Paths
 from memqos.repository.kustomizations.edits import Edited
 from memqos.repository.kustomizations.model import Inputs, Kustomization, Original
-from memqos.repository.outcomes.outcome import Outcome
+from memqos.repository.outcomes.outcome import Ending, Outcome
 from memqos.repository.releases.model import Declaration, Provenance, Route
 from memqos.repository.search.inventory import Inventory, ScanOptions
 from memqos.repository.state import Rendering
@@ -95,9 +95,11 @@ class _Repository:
     def _render(self, target):
         objects = self.outputs[target.tool_input.directory]
         if objects is None:
-            return Outcome(target)
+            return Outcome(target, Ending.FAILED)
         declarations = (Declaration(body, target.file, target.provenance) for body in objects)
-        return Outcome(target, read_manifests([]), declarations=tuple(declarations))
+        return Outcome(
+            target, Ending.RENDERED, read_manifests([]), declarations=tuple(declarations)
+        )
 
 
 def _describe(target):
