@@ -94,6 +94,11 @@ class Rendering:
         return [item for step in self.followed for item in step.deployments]
 
     @cached_property
+    def deployed_folders(self) -> set[str]:
+        """The real paths of those `deployments` that are in the repository."""
+        return {item.source.real for item in self.deployments if item.source}
+
+    @cached_property
     def unchanged(self) -> list[Deployment]:
         """The `deployments` that were not built, because their bare files stand for them."""
         built = {outcome.target.deployment for outcome in self.outcomes}
@@ -126,7 +131,7 @@ class Rendering:
         """What a deployer can refer to."""
         deployers = defaultdict(list)
         for item in self.unchanged:
-            for file in item.source.listed_paths if item.source else ():
+            for file in item.listed_paths:
                 deployers[file].append(item.deployer)
         return References(self.declarations, deployers)
 

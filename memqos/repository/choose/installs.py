@@ -93,8 +93,7 @@ def _chart_requests(inventory: Inventory, facts: Facts, target: Target) -> list[
     def request_for(item: Declaration) -> Request:
         return next(iter(read_requests(item, References(()), inventory, facts)), Request(item))
 
-    namespace = target.deployment.folder.default_namespace if target.deployment else ""
-    entries = chart_entries(target.tool_input, target.provenance, namespace)
+    entries = chart_entries(target.tool_input, target.provenance, target.default_namespace)
     counts: Counter[str] = Counter()
     return for_each(request_for, [_numbered(item, counts) for item in entries])
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from attrs import evolve
@@ -19,14 +19,11 @@ from memqos.repository.kustomizations.patched_objects import (
     PatchedObject,
     PatchedObjects,
 )
-from memqos.repository.outcomes.unknown_values import DeployedObject, deployed_objects
+from memqos.repository.outcomes.unknown_values import DeployedObject, Parse, deployed_objects
 from memqos.repository.problems import Identity, Problem
 from memqos.repository.releases.variables import SubstitutedSize
 from memqos.repository.search.inventory import Inventory
 from memqos.repository.targets import Target
-
-
-type _Parse = Callable[[bytes], Iterator[Document]]
 
 
 class MissingObjects(NamedTuple):
@@ -41,7 +38,7 @@ class MissingObjects(NamedTuple):
 def read_missing_objects(
     target: Target,
     patched: PatchedObjects,
-    parse: _Parse,
+    parse: Parse,
     config_maps: ConfigMaps,
     inventory: Inventory,
 ) -> MissingObjects:
@@ -68,7 +65,7 @@ def read_missing_objects(
 
 
 def _as_deployed(
-    item: PatchedObject, file: str, target: Target, parse: _Parse
+    item: PatchedObject, file: str, target: Target, parse: Parse
 ) -> Iterator[DeployedObject]:
     from memqos.formats.goyaml import encode  # noqa: PLC0415 - slow to import
 

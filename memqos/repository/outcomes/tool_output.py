@@ -46,7 +46,7 @@ def documents_of(target: Target, output: ToolOutput, inventory: Inventory) -> It
     if not isinstance(source, Chart):
         text = without_schemas(output.text)
         documents = kustomize_documents(source, text, inventory.paths, target.file)
-        namespace = target.deployment.folder.default_namespace if target.deployment else ""
+        namespace = target.default_namespace
         yield from (
             as_installed(item, namespace) if target.deployment else item for item in documents
         )

@@ -58,7 +58,8 @@ _OTHER_SIZES = (*OPTION_FIELDS, "sizeLimit")
 _COUNTS = ("replicas", "minReplicas")
 _PATCHES_FIELD = "spec.patches["
 _VALUES_FIELDS = ("spec.values", "spec.postRenderers[")
-type _Parse = Callable[[bytes], Iterator[Document]]
+#: Turns what a tool has printed for one target into documents.
+type Parse = Callable[[bytes], Iterator[Document]]
 
 
 class DeployedObject(NamedTuple):
@@ -78,7 +79,7 @@ class DeployedObject(NamedTuple):
 
 
 def deployed_objects(
-    target: Target, output: bytes, with_switches_off: bytes | None, parse: _Parse
+    target: Target, output: bytes, with_switches_off: bytes | None, parse: Parse
 ) -> Iterator[DeployedObject]:
     """Yield the objects in the output of a target. See `ToolOutput` for the arguments."""
     variables = target.provenance.route.variables
@@ -114,7 +115,7 @@ def _with_default_count(document: Document, defaults: Container[str]) -> Documen
 
 
 def _substituted_objects(
-    target: Target, variables: Variables, text: bytes, parse: _Parse
+    target: Target, variables: Variables, text: bytes, parse: Parse
 ) -> Iterator[DeployedObject]:
     written = text.decode("utf-8", "replace")
     if may_disable_substitution(written):

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
-from memqos.formats.fields import lookup
+from memqos.formats.fields import list_at, lookup
 from memqos.manifests.amounts import find_resources
 from memqos.repository.files.facts import Facts, File, text_of
 from memqos.repository.files.paths import is_inside
@@ -87,7 +87,7 @@ def _fleet_variants(path: str, text: str) -> Iterator[_Release]:
     """Yield the release of a ``fleet.yaml``, and then what each group of clusters makes of it."""
     for data in _parse(path, text) or ():
         shared = _mapping(lookup(data, "helm"))
-        for target in (data, *_list(lookup(data, "targetCustomizations"))):
+        for target in (data, *list_at(data, "targetCustomizations")):
             own = _mapping(lookup(target, "helm"))
             helm = {**shared, **own}
             if _FLEET_RELEASE_KEYS & own.keys():
@@ -104,8 +104,8 @@ def _helmfile_releases(path: str, text: str) -> Iterator[_Release]:
         return
     for data in documents:
         templates = _mapping(lookup(data, "templates"))
-        for release in _list(lookup(data, "releases")):
-            names = (lookup(item, "template") for item in _list(lookup(release, "inherit")))
+        for release in list_at(data, "releases"):
+            names = (lookup(item, "template") for item in list_at(release, "inherit"))
             parts = [release, *(templates.get(str(name)) for name in names)]
             charts = filter(None, (lookup(part, "chart") for part in parts))
             yield _Release(next(map(str, charts), None), parts)
@@ -148,7 +148,3 @@ def _parse(path: str, text: str) -> list[object] | None:
 
 def _mapping(value: object) -> Mapping[str, Any]:
     return value if isinstance(value, dict) else {}
-
-
-def _list(value: object) -> list[object]:
-    return value if isinstance(value, list) else []

@@ -175,8 +175,7 @@ def without_policies_of_other_folders(plain: ManifestSet, state: Rendering) -> M
     """Detach the policies of the plain manifests that a deployer may put in another namespace."""
     if not state.deployments:
         return plain
-    deployed = {item.source.real for item in state.deployments if item.source}
-    folder_of = partial(_innermost, deployed, state.inventory.paths)
+    folder_of = partial(_innermost, state.deployed_folders, state.inventory.paths)
     definitions = without_distant_policies(plain.definitions, plain.policies, folder_of)
     return evolve(plain, definitions=definitions)
 
