@@ -129,9 +129,11 @@ def _worst_risk(item: Measured) -> tuple[_Risk, Sample]:
 def _risk_of(item: Measured, sample: Sample) -> _Risk:
     high, limit = item.target.high, item.target.own_limit
     anon = sample.usage.anon_bytes
-    if limit and anon > limit:
+    passes_high = high is not None and anon > high + item.target.swap
+    # A peak can be from a program that sizes itself by its limit. A reading is what runs now.
+    if limit and anon > limit and not (passes_high and sample.source is UsageSource.READING):
         return _Risk.ABOVE_LIMIT
-    if high and anon > high + item.target.swap:
+    if passes_high:
         return _Risk.STALLS_IF_SAME_DEFINITION if _is_ambiguous(item, sample) else _Risk.STALLS
     if high and with_headroom(anon) > high:
         return _Risk.SWAPS if anon > high else _Risk.NEAR_HIGH

@@ -330,6 +330,7 @@ def status_with(readings: Mapping[str, int], *peaks: Series) -> ClusterStatus:
         (250, peak("shop/db-7", 50), {"reading", "db-0)"}),
         (250, peak("shop/db-7", 900), {"reading", "db-0)"}),
         (250, peak("mail/db-0", 50), {"reading", "db-0)"}),
+        (320, peak("shop/db-7", 900), {"reading", "db-0)"}),  # Both are above the limit.
     ],
 )
 def test_worse_of_a_reading_and_a_peak_counts(now: int, past: Series, words: set[str]) -> None:
