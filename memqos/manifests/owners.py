@@ -19,7 +19,8 @@ STATIC_ANNOTATIONS = (MIRROR_ANNOTATION, _SOURCE_ANNOTATION, TALOS_ANNOTATION)
 STATIC_POD = "static-pod"
 # The alphabet of generated suffixes (apimachinery, util/rand). It has no vowels.
 _RANDOM = "[bcdfghjklmnpqrstvwxz2456789]"
-_TEMPLATE_HASH = rf"-{_RANDOM}{{6,10}}"  # the end of web-5d8f7c9b6d
+# The end of web-5d8f7c9b6d. A hash never has a 2, so scan-29456789 is from a CronJob.
+_TEMPLATE_HASH = rf"-(?!2[0-9]{{7}}\b){_RANDOM}{{6,10}}"
 # A CronJob appends the minutes since 1970, as in scan-29123456. scan-20261229 has a date instead.
 _SCHEDULED_MINUTE = r"-(?!20)[0-9]{8}"
 # What follows "web" in web-5d8f7c9b6d-x2x7k, web-29345678-x2x7k, web-x2x7k and web-0.

@@ -53,6 +53,7 @@ def running(name: str, kind: str, owner: str, node: str = "a") -> dict[str, Any]
         ("Deployment", "web", "shop/web-5d8f7c9b6d-x2x7k", True),
         ("Deployment", "web", "shop/web-api-5d8f7c9b6d-x2x7k", False),
         ("Deployment", "web", "shop/web-0", False),
+        ("Deployment", "scan", "shop/scan-29456789-x2x7k", False),  # This is a CronJob's.
         ("Deployment", "web", "staging/web-5d8f7c9b6d-x2x7k", False),
         ("StatefulSet", "db", "shop/db-12", True),
         ("StatefulSet", "db", "shop/db-1-0", False),
