@@ -71,6 +71,12 @@ class NeededFactors(NamedTuple):
     for_headroom: float  # memory.high is `HEADROOM` above its anonymous memory.
     for_working_set: float  # memory.high and its swap can hold its working set.
 
+    @property
+    def is_decided_by_cache(self) -> bool:
+        """Whether it matters much if the working set is page cache or shared memory."""
+        cache_effect = round(self.for_working_set - self.for_headroom, 2)
+        return cache_effect > _MINOR_CACHE_EFFECT or self.for_working_set == NO_THROTTLING
+
 
 @frozen(kw_only=True)
 class WorkloadUsage:
@@ -118,11 +124,9 @@ class WorkloadUsage:
             return NoFactorReason.NO_MEMORY_HIGH
         if self.needed.for_headroom == NO_THROTTLING:
             return NoFactorReason.LIMIT
-        for_headroom, for_working_set = self.needed
-        cache_effect = round(for_working_set - for_headroom, 2)
-        if cache_effect > _MINOR_CACHE_EFFECT or for_working_set == NO_THROTTLING:
+        if self.needed.is_decided_by_cache:
             return NoFactorReason.CACHE
-        if cache_effect > 0 and self.passes_high_with_cache:
+        if self.needed.for_working_set > self.needed.for_headroom and self.passes_high_with_cache:
             return NoFactorReason.CACHE
         return None
 
@@ -201,15 +205,12 @@ class UsageTable:
     @property
     def best_factor(self) -> float | None:
         """The lowest factor that suits every container that some factor can help."""
-        factors = []
-        for row, needed in self._needs:
-            if needed.for_headroom == NO_THROTTLING:
-                continue
-            factors.append(needed.for_headroom)
-            # Page cache can fill any limit. A working set that alone passes the planned value has
-            # its own finding, and must not decide the factor for all other containers.
-            if needed.for_working_set < NO_THROTTLING and not row.passes_high_with_cache:
-                factors.append(needed.for_working_set)
+        # Page cache can fill any limit, so it must not decide the factor for all other containers.
+        factors = (
+            needed.for_headroom if needed.is_decided_by_cache else max(needed)
+            for _, needed in self._needs
+            if needed.for_headroom < NO_THROTTLING
+        )
         return max(factors, default=None)
 
     @property

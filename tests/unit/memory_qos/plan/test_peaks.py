@@ -278,6 +278,15 @@ def test_rows_start_with_the_tightest_and_one_does_not_hide_the_factor_of_the_ot
     assert (plan.usage_table.best_factor, plan.usage_table.suggested_factor) == (0.77, None)
 
 
+@pytest.mark.parametrize("config", [{}, HALF, {"memoryThrottlingFactor": 0.99}])
+def test_best_factor_does_not_depend_on_the_planned_one(config: Any) -> None:
+    peaks = peak("shop/db-0", 50, 290), peak("shop/web-0", 230)
+
+    plan = plan_with([workload("db"), workload("web")], *peaks, config=config)
+
+    assert plan.to_dict()["suggestedFactor"] == 0.77
+
+
 def test_all_findings_offer_the_same_factor_which_settles_them() -> None:
     pods, peaks = (
         [workload("a"), workload("b")],
