@@ -2,12 +2,13 @@
 
 If the input has several Nodes, a plan is for the largest, because the scheduler can put a pod
 wherever it fits. The configuration and the DaemonSets have no such choice, so they must also suit
-the smaller nodes, and those that run another version of kubelet.
+the smaller nodes, and those that run another version of kubelet. So must the peak of a container
+without a limit, because its memory.high follows the node's size.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 
 from attrs import evolve
 
@@ -18,7 +19,8 @@ from memqos.manifests.node import NodeFacts, largest_first
 from memqos.manifests.pod import Pod, node_terms
 from memqos.manifests.workload import Workload
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.usage_table import join_tables
+from memqos.memory_qos.plan.throttled import NodeSize
+from memqos.memory_qos.plan.values import node_allocatable
 from memqos.reporting.findings import Finding, Note, expand_findings
 from memqos.reporting.report import Report
 from memqos.reporting.rules import Severity
@@ -30,18 +32,13 @@ type Planner = Callable[[NodeFacts, Mapping[str, ManifestSet]], Plan]
 
 
 def check_other_nodes(
-    main: Plan, nodes: Sequence[NodeFacts], targets: Mapping[str, ManifestSet], plan: Planner
-) -> Plan:
-    """Add the problems of `nodes` that the main plan does not have yet, and their usage."""
-    report, usage_table = main.report, main.usage_table
+    report: Report, nodes: Sequence[NodeFacts], targets: Mapping[str, ManifestSet], plan: Planner
+) -> Report:
+    """Add the problems of `nodes` that the report of the main plan does not have yet."""
     for node, daemons in _smallest_of_each_kind(nodes, targets):
         narrowed = {name: _only(pods, targets[name]) for name, pods in daemons.items()}
         try:
-            other_plan = plan(node, narrowed)
-            other, usage_table = (
-                other_plan.report,
-                join_tables([usage_table, other_plan.usage_table]),
-            )
+            other = plan(node, narrowed).report
         except InputError as error:  # For example, the node's kubelet is too old for a setting.
             other = Report(unchecked=[Note.from_error(error)])
         known = set(map(_problem, expand_findings(report.findings)))
@@ -56,7 +53,33 @@ def check_other_nodes(
             if note not in report.unchecked
         ]
         report += Report(findings=findings, unchecked=unchecked)
-    return evolve(main, report=report, usage_table=usage_table)
+    return report
+
+
+def find_smallest_nodes(
+    plan: Plan, nodes: Sequence[NodeFacts], workloads: Iterable[Workload]
+) -> dict[str, NodeSize]:
+    """Return the smallest of `nodes` that each pod without a limit can run on, by its path."""
+    sizes = {
+        str(node.name): (node, allocatable)
+        for node in reversed(largest_first(nodes))
+        if node.system != "windows"
+        and (allocatable := node_allocatable(plan.config, node).absolute)
+    }
+    smallest = {}
+    for workload in workloads if sizes else ():
+        pod = workload.pod
+        if all(container.limits.memory for container in pod.containers):
+            continue
+        if pod.node in sizes:  # It stays there, whichever taints that node has by now.
+            smallest[pod.path] = NodeSize(pod.node, sizes[pod.node][1])
+        elif pod.node is None:
+            request = plan.config.request_bytes(pod)
+            for name, (node, allocatable) in sizes.items():
+                if request < allocatable and _runs_on(workload, node):
+                    smallest[pod.path] = NodeSize(name, allocatable)
+                    break
+    return smallest
 
 
 def _smallest_of_each_kind(
@@ -83,14 +106,14 @@ def _smallest_of_each_kind(
             yield node, daemons
 
 
-def _runs_on(daemon_set: Workload, node: NodeFacts) -> bool:
+def _runs_on(workload: Workload, node: NodeFacts) -> bool:
     labels = {"kubernetes.io/os": "linux", **dict(node.labels), NODE_NAME_FIELD: node.name}
     is_selected = any(
         all(requirement.matches(labels.get(requirement.key)) for requirement in term)
-        for term in node_terms(daemon_set.pod)
+        for term in node_terms(workload.pod)
     )
     return is_selected and all(
-        any(toleration.tolerates(taint) for toleration in daemon_set.tolerations)
+        any(toleration.tolerates(taint) for toleration in workload.tolerations)
         for taint in node.taints
     )
 

@@ -14,6 +14,13 @@ from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.usage_table import FACTORS, HEADROOM, NO_THROTTLING
 
 
+class NodeSize(NamedTuple):
+    """A node, and its allocatable memory in bytes."""
+
+    name: str
+    allocatable: int
+
+
 class Target(NamedTuple):
     """A container, or a pod with its own memory.high. Sizes are in bytes.
 
@@ -22,6 +29,7 @@ class Target(NamedTuple):
             It is 0 if there is no limit and node allocatable memory is unknown.
         container: None for a pod.
         high: memory.high, or None if it is unset or unknown, or if usage cannot pass it.
+        node: The node that `high` is for, if it is not that of the plan.
     """
 
     pod: Pod
@@ -31,6 +39,7 @@ class Target(NamedTuple):
     swap: int
     container: Container | None
     high: int | None
+    node: str | None = None
 
     @property
     def limit(self) -> int | None:
@@ -67,6 +76,17 @@ def throttling_targets(plan: Plan) -> Iterator[Target]:
             if "memory.swap.max" in cgroup.files:
                 pod_swap = min(pod_swap, cgroup.size("memory.swap.max"))
             yield Target(pod, cgroup, request, cgroup.size("memory.max"), pod_swap, None, high)
+
+
+def on_smaller_node(plan: Plan, target: Target, node: NodeSize | None) -> Target:
+    """Give a container without a limit the ceiling and the memory.high of a smaller node."""
+    if node is None or target.own_limit or node.allocatable >= target.ceiling:
+        return target
+    high = target.high
+    if high and plan.config.factor:
+        page_size = plan.node.page_size
+        high = memory_high(target.request, 0, node.allocatable, plan.config.factor, page_size)
+    return target._replace(ceiling=node.allocatable, high=high, node=node.name)
 
 
 def _reachable_high(plan: Plan, cgroup: PlannedCgroup) -> int | None:

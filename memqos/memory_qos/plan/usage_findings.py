@@ -216,7 +216,7 @@ def _left_open(finding: Finding, predicate: str) -> Finding:
 def _risk_message(target: Target, risk: _Risk, sample: Sample) -> str:
     used, high, limit = sample.usage.anon_bytes, target.high or 0, target.own_limit or 0
     anon = f"Anonymous memory ({_size_and_origin(used, sample)})"
-    planned = f"the planned memory.high ({format_bytes(high)})"
+    planned = _planned_high(target)
     match risk:
         case _Risk.STALLS | _Risk.STALLS_IF_SAME_DEFINITION:
             swap = f"only {format_bytes(target.swap)} can" if target.swap else "it cannot"
@@ -244,6 +244,11 @@ def _risk_message(target: Target, risk: _Risk, sample: Sample) -> str:
                 f"exceeds the limit ({format_bytes(limit)}). If it is mostly tmpfs or shared "
                 "memory instead of page cache, the container can be OOM-killed."
             )
+
+
+def _planned_high(target: Target) -> str:
+    place = f" on node {target.node}" if target.node else ""
+    return f"the planned memory.high ({format_bytes(target.high or 0)}{place})"
 
 
 def _size_and_origin(size: int, sample: Sample) -> str:
@@ -293,7 +298,7 @@ def _cache_findings(item: Measured, *, has_other_finding: bool) -> Iterator[Find
     target = item.target
     if target.high is None:
         return
-    planned = f"the planned memory.high ({format_bytes(target.high)})"
+    planned = _planned_high(target)
     sample = max(item.samples, key=lambda sample: sample.usage.working_set_bytes)
     if sample.usage.working_set_bytes > target.high + target.swap:
         finding = Finding(

@@ -301,16 +301,34 @@ def test_all_findings_offer_the_same_factor_which_settles_them() -> None:
     assert about_usage(plan_with(pods, *peaks, config=offer.edit.fields).report) == []
 
 
-def test_daemon_set_has_the_row_of_its_smallest_node() -> None:
-    nodes = [{"apiVersion": "v1", "kind": "Node"} | node_object(name) for name in "ab"]
+def unlimited_on(node: str) -> dict[str, Any]:
+    pod = running("db-0", "StatefulSet", "db", node)
+    pod["spec"]["containers"] = [sized(None, None)]
+    return pod
+
+
+@pytest.mark.parametrize(
+    ("pod", "stalls"),
+    [
+        (workload("db", None, None, "DaemonSet"), True),
+        (workload("db", None, None), True),
+        (workload("db", None, None, nodeSelector={"size": "large"}), False),
+        (workload("db", "3Gi", None), False),
+        (unlimited_on("small"), True),
+        (unlimited_on("large"), False),
+    ],
+)
+def test_container_without_a_limit_has_the_row_of_the_smallest_node_that_it_can_run_on(
+    pod: Any, stalls: bool
+) -> None:
+    nodes = [{"apiVersion": "v1", "kind": "Node"} | node_object(n) for n in ("large", "small")]
+    nodes[0]["metadata"]["labels"] = {"size": "large"}
     nodes[1]["status"]["capacity"]["memory"] = "2Gi"
 
-    plan = plan_with(
-        [*nodes, workload("agent", None, None, "DaemonSet")], peak("shop/agent-x2x7k", 1500)
-    )
+    plan = plan_with([*nodes, pod], peak("shop/db-x2x7k", 1500), peak("shop/db-0", 1500))
 
-    assert [row.high_bytes for row in plan.workload_usage] == [1024 * MIB]
-    assert [item.code for item in plan.report.failures()] == ["would-stall"]
+    assert [row.high_bytes == 1024 * MIB for row in plan.workload_usage] == [stalls]
+    assert [item.code for item in plan.report.failures()] == (["would-stall"] if stalls else [])
 
 
 # A cluster
