@@ -107,15 +107,23 @@ class _Risk(IntEnum):
     STALLS = auto()
 
 
-def usage_findings(plan: Plan, replicas: Sequence[Measured]) -> Iterator[Finding]:
-    """Check one container in the pods of one workload, which all get the same new limit."""
+def usage_findings(
+    plan: Plan, replicas: Sequence[Measured], highest_limit: int
+) -> Iterator[Finding]:
+    """Check one container in the pods of one workload, which all get the same new limit.
+
+    In a rollout, the template can already have the `highest_limit` of those pods and of those on
+    other nodes, so the fix must not lower that.
+    """
     new_limit = None
     for item in replicas:
         if (item.target.own_limit or plan.node.page_size) < plan.node.page_size:
             continue  # Its unit is wrong, for which limit-below-page has the fix.
         risk, sample = _worst_risk(item)
         if risk is not _Risk.NONE:
-            new_limit = new_limit or max(_needed_limit(plan, each) for each in replicas)
+            new_limit = new_limit or max(
+                highest_limit, *(_needed_limit(plan, each) for each in replicas)
+            )
             yield _risk_finding(item, risk, sample, new_limit)
         if risk <= _Risk.SWAPS:
             yield from _cache_findings(item, has_other_finding=risk is not _Risk.NONE)
@@ -157,8 +165,6 @@ def _needed_limit(plan: Plan, item: Measured) -> int:
     """Return the lowest limit at which none of a container's samples has a finding."""
     anon, working_set = item.largest.usage.anon_bytes, item.working_set_bytes
     limit = ceil(max(anon / (1 - HEADROOM), working_set) / MIB) * MIB
-    # In a rollout, the template can already have a higher limit, which the fix must not lower.
-    limit = max(limit, item.target.own_limit or 0)
     if not plan.config.throttles or _requests_its_limit(item.target):
         return limit
     high = max(with_headroom(anon), working_set)

@@ -334,9 +334,12 @@ def test_container_without_a_limit_has_the_row_of_the_smallest_node_that_it_can_
 # A cluster
 
 
-def status_with(readings: Mapping[str, int], *peaks: Series) -> ClusterStatus:
+def status_with(
+    readings: Mapping[str, int], *peaks: Series, last_limit: str = "300Mi"
+) -> ClusterStatus:
     """Preview HALF for one replica on each node, which now uses the given MiB."""
     pods = [running(f"db-{n}", "StatefulSet", "db", node) for n, node in enumerate(readings)]
+    pods[-1]["spec"]["containers"] = [sized("100Mi", last_limit)]
     usage = {
         node: NodeUsage(readings={(f"db-{number}", "app"): Usage(mib * MIB, mib * MIB)})
         for number, (node, mib) in enumerate(readings.items())
@@ -377,3 +380,9 @@ def test_replicas_on_several_nodes_get_one_limit_and_one_row(readings: dict[str,
     assert len(edits) == 1
     assert about_usage(status.report)[0].advice.edits[0].fields == {LIMIT: "539Mi"}
     assert [row["anonBytes"] for row in status.to_dict()["workloadUsage"]] == [290 * MIB]
+
+
+def test_fix_does_not_lower_the_limit_that_a_rollout_has_reached_on_another_node() -> None:
+    (finding,) = status_with({"a": 250, "b": 250}, last_limit="1Gi").report.failures()
+
+    assert finding.advice.edits[0].fields == {LIMIT: "1Gi"}
