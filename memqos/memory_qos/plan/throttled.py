@@ -82,11 +82,16 @@ def on_smaller_node(plan: Plan, target: Target, node: NodeSize | None) -> Target
     """Give a container without a limit the ceiling and the memory.high of a smaller node."""
     if node is None or target.own_limit or node.allocatable >= target.ceiling:
         return target
-    high = target.high
-    if high and plan.config.factor:
-        page_size = plan.node.page_size
-        high = memory_high(target.request, 0, node.allocatable, plan.config.factor, page_size)
-    return target._replace(ceiling=node.allocatable, high=high, node=node.name)
+    moved = target._replace(ceiling=node.allocatable, node=node.name)
+    return moved._replace(high=high_under(plan, moved))
+
+
+def high_under(plan: Plan, target: Target) -> int | None:
+    """Return the memory.high that a throttled target has with the factor of some plan."""
+    factor = plan.config.factor
+    if not (target.high and factor and plan.config.throttles):
+        return None
+    return memory_high(target.request, target.ceiling, None, factor, plan.node.page_size)
 
 
 def _reachable_high(plan: Plan, cgroup: PlannedCgroup) -> int | None:

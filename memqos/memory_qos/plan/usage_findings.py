@@ -71,17 +71,23 @@ _MAY_NEED_LESS: Final = (
     "starts after the limit was lowered."
 )
 _IS_MINIMUM: Final = (
-    "This size is a minimum, because the old limit may have capped the usage. A heap that follows "
-    "the limit will grow with it."
+    "This size is a minimum, because {cap} may have capped the usage. A heap that follows the "
+    "limit will grow with it."
 )
 
 
 class Measured(NamedTuple):
-    """A container with its samples. See `ContainerPeaks` for `has_ambiguous_peaks`."""
+    """A container with its samples.
+
+    Attributes:
+        has_ambiguous_peaks: See `ContainerPeaks.is_ambiguous`.
+        current_high: The memory.high under which it runs now, if it is known to have one.
+    """
 
     target: Target
     samples: Sequence[Sample]
     has_ambiguous_peaks: bool
+    current_high: int | None
 
     @property
     def largest(self) -> Sample:
@@ -293,7 +299,9 @@ def _make_room(item: Measured, new_limit: int) -> Advice:
     sentences = [explanation]
     usage = item.working_set_bytes
     if usage <= target.own_limit and _is_near(usage, target.own_limit):
-        sentences.append(_IS_MINIMUM)
+        sentences.append(_IS_MINIMUM.format(cap="the old limit"))
+    elif item.current_high and item.current_high < item.largest.usage.anon_bytes:
+        sentences.append(_IS_MINIMUM.format(cap="the current memory.high"))
     if any(change.pins_request for change in changes):
         sentences.append(KEEP_REQUEST)
     return resize(target.pod, " ".join(sentences), *changes)

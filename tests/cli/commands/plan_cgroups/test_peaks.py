@@ -11,6 +11,7 @@ import pytest
 from memqos.adapters import PlanOptions, plan_repository
 from memqos_cli.output.spreadsheet import csv_text
 from tests.support.commands.program import CommandResult, memqos
+from tests.support.kubelet.header import KUBELET_TYPE
 from tests.support.memory_qos.peaks import MIB, peak, response, workload
 from tests.support.paths import ROOT
 
@@ -136,6 +137,20 @@ def test_peaks_add_to_the_readings_of_a_node() -> None:
     tightest = result.json["workloadUsage"][0]
     assert (result.code, tightest["container"], tightest["source"]) == (1, "f09-1g", "reading")
     assert not any(note["unchecked"] for note in result.json["notes"])
+
+
+@pytest.mark.parametrize(("current_factor", "is_capped"), [(0.5, True), (0.9, False)])
+def test_limit_is_called_a_minimum_if_the_current_memory_high_capped_the_peak(
+    current_factor: float, is_capped: bool
+) -> None:
+    save("db.json", workload("db"))
+    save("peaks.json", response(peak("shop/db-0", 210)))
+    save("kubelet.json", KUBELET_TYPE | {"memoryThrottlingFactor": current_factor})
+
+    result = check("--kubelet-config", "kubelet.json", "--memory-throttling-factor", "0.55")
+
+    assert "near-memory-high" in result.out
+    assert ("minimum" in result.out) is is_capped
 
 
 def test_csv_has_the_rows_of_the_json() -> None:
