@@ -254,7 +254,7 @@ class UsageTable:
             fields["peaks"] = {
                 **pick(self.period, "hours end_time"),
                 "containers": len(self.containers),
-                "containersWithPeak": sum(row.has_peak for row in self.rows),
+                "containersWithPeak": sum(row.has_peak for row in self.containers),
             }
         return fields
 

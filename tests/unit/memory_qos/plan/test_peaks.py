@@ -164,6 +164,20 @@ def test_value_that_a_peak_cannot_be_compared_with_is_listed(pod: Any, check: st
     assert check in skipped_checks(plan_with([pod], peak("shop/db-0", 50)).report)
 
 
+@pytest.mark.parametrize(("largest", "codes"), [(190, []), (210, ["would-stall"])])
+def test_peaks_do_not_add_up_for_a_pod_but_one_alone_can_stall_it(
+    largest: int, codes: list[str]
+) -> None:
+    containers = [sized(None, None), sized(None, None, "proxy")]
+    pod = workload("db", containers=containers, resources=sized("100Mi", "300Mi")["resources"])
+
+    plan = plan_with([pod], peak("shop/db-0", largest), peak("shop/db-0", 90, container="proxy"))
+
+    assert [item.code for item in about_usage(plan.report)] == codes
+    assert "pod-level-peak" in skipped_checks(plan.report)
+    assert plan.to_dict()["peaks"]["containersWithPeak"] == 2
+
+
 def test_peaks_are_not_dropped_silently_on_cgroup_v1() -> None:
     config, node = {"failCgroupV1": False}, NodeFacts(cgroup_version=1)
 
