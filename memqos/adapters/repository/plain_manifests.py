@@ -22,7 +22,6 @@ from memqos.adapters.repository.discovery import Search
 from memqos.adapters.repository.unread_files import kubelet_drop_ins
 from memqos.errors import InputError, MemqosError, YAMLSyntaxError
 from memqos.formats.fields import lookup
-from memqos.manifests.gitops import DEPLOYER_NAMES, HELM_RELEASE
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.reader import Entry, Role
 from memqos.manifests.template_syntax import is_template_error
@@ -35,7 +34,12 @@ from memqos.repository.releases.model import Declaration, Provenance, Route
 from memqos.repository.report.gaps import lfs_pointer, unusable_hidden_file
 from memqos.repository.search.file_roles import FileRole, is_pointer_to_yaml, names_no_container
 from memqos.repository.search.inventory import Inventory, SkipReason
-from memqos.repository.search.unread_text import is_harmless_yaml, split_after_document
+from memqos.repository.search.unread_text import (
+    has_deployer_or_node_settings,
+    is_harmless_yaml,
+    mentions_pods,
+    split_after_document,
+)
 
 
 #: The kinds that change the requests and limits of other objects.
@@ -219,8 +223,9 @@ class PlainReader:
     def _record_failure(self, file: str, error: MemqosError, unread: str | None) -> None:
         """Record an error that has kept the text `unread` of a found file from being checked.
 
-        A harmless template is only counted as skipped, even if its folder is deployed. So is a
-        harmless file that is no YAML, beside a kustomization that does not list it.
+        If that text is harmless, the review skips the file unless something uses it. A template
+        that does not even mention pods is skipped here, although its folder may be deployed. So is
+        such a file that is no YAML, beside a kustomization that does not list it.
 
         Hidden directories also have the snippets and settings of tools, so a file there is treated
         alike, and a baseline can accept its error.
@@ -231,15 +236,19 @@ class PlainReader:
         is_unlisted = self.inventory.role_of(file) is FileRole.UNLISTED
         is_unused = is_unlisted and isinstance(error, YAMLSyntaxError)
         may_skip = (is_template or is_hidden or is_unused) and not self._options.strict
-        if may_skip and is_harmless_yaml(self._text_of(file), [HELM_RELEASE]):
-            self.inventory.omissions.documents.append(file)
-        elif is_hidden and not is_template:
+        # The deployers in a template are scope, as with other extensions.
+        is_scaffold = is_template and not self.inventory.options.must_render
+
+        if unread is not None and is_harmless_yaml(unread):
+            if may_skip and not mentions_pods(self._text_of(file) or ""):
+                self.inventory.omissions.documents.append(file)
+                return
+            if is_scaffold or not has_deployer_or_node_settings(unread):
+                failure = failure._replace(is_harmless=True)
+        if is_hidden and not (is_template or failure.is_harmless):
             self.inventory.gaps.append(unusable_hidden_file(file, error))
         else:
-            # The deployers in a template that nothing uses are scope, as with other extensions.
-            is_scaffold = is_template and not self.inventory.options.must_render
-            is_harmless = is_harmless_yaml(unread, () if is_scaffold else DEPLOYER_NAMES)
-            self.inventory.problems.append(failure._replace(is_harmless=is_harmless))
+            self.inventory.problems.append(failure)
 
 
 def _copy_of(inventory: Inventory) -> Inventory:

@@ -25,7 +25,7 @@ from memqos.repository.problems import Problem
 from memqos.repository.releases.declarations import may_be_referenced
 from memqos.repository.search.file_roles import is_kustomization_file
 from memqos.repository.search.inventory import Skipped, SkipReason
-from memqos.repository.search.unread_text import ACTION, may_affect_memory
+from memqos.repository.search.unread_text import ACTION, has_size_in_config_map, may_affect_memory
 from memqos.repository.state import Rendering
 
 
@@ -49,7 +49,7 @@ def without_harmless_files(
         if file in scaffolds:
             return not is_below(real(file), folders)
         text = text_of(File(file, inventory.files[file]), facts)
-        return not may_be_referenced(text, state.declarations)
+        return not (may_be_referenced(text, state.declarations) or has_size_in_config_map(text))
 
     kept, skipped = [], {}
     for problem in problems:

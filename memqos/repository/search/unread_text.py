@@ -1,12 +1,13 @@
 """Decide whether text that memqos cannot read may have a pod, a policy or a size.
 
 That is a template or a broken file, with any extension. Only such text leaves a result open.
+`may_affect_memory` is the rule. A YAML or JSON file that resembles a manifest gets less benefit of
+the doubt, because it may be one: there, text that a template inserts counts too.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Container
 
 from memqos.manifests.amounts import seems_to_have_block, seems_to_state_memory
 from memqos.manifests.gitops import deployers_in_template
@@ -18,8 +19,9 @@ from memqos.manifests.unknown_input import seems_to_configure_kubelet
 #: An action of a template, even an unclosed one: {{ tpl .A . }}, {% include "a" %} or ${KIND}.
 ACTION = re.compile(r"(?:\{[{%]|<%).*?(?:\}\}|%[}>]|\Z)|[$%]\{[^}]*\}?", re.DOTALL)
 _KINDS = frozenset({*WORKLOAD_KINDS, *POLICY_KINDS})
-# A line with the key of a pod's containers that is not commented out.
-_CONTAINERS_LINE = re.compile(r"""(?m)^[ \t-]*["']?containers["']? *:""")
+_NODE_KINDS = frozenset({"KubeletConfig", "KubeletConfiguration", "OOMConfig"})
+# A line with the key of a pod's containers or overhead that is not commented out.
+_CONTAINERS_LINE = re.compile(r"""(?m)^[ \t-]*["']?(?:containers|podFixed)["']? *:""")
 # Captures the text before the key, and the kind: "- " and "Pod" in "- kind: Pod".
 _KIND_LINE = re.compile(r"""(?m)^(?![ \t]*#)(.*?)\bkind["']? *: *["']?([^\s"',]*)""")
 _KUBELET_KIND = re.compile(r"""(?m)^[^#\n]{0,8}kind["']? *: *["']?KubeletConfiguration\b""")
@@ -37,14 +39,15 @@ _COMPUTED_CONTAINER = re.compile(
 )
 _FIELD_OF_OBJECT = re.compile(
     r"""(?mx) ^ (?! [ \t]* \# ) .*? (?:
-        (?: [cC]ontainers | (?:pod|job)(?:Template|Spec) ) ["']? \ *:
-      | (?:request|limit)s?[./]memory                  # the path in a patch or a parameter
+        (?: [cC]ontainers | (?:pod|job)(?:Template|Spec) | globalDefault ) ["']? \ *:
+      | (?:request|limit)s?[./](?:memory|cpu)          # in a quota, a patch or a parameter
       | \b (?:memory|limits|requests|resources|spec|template|values|patch(?:es)?)
         ["']? : \ * ["']? (?: \{[{%] | \$ | <% )       # resources: {{ sizes }}
     )"""
 )
 # These functions insert text from elsewhere, which can be a whole pod.
 _INSERTION = re.compile(r"\b(?:include|template|tpl|toYaml)\b")
+_POD_WORD = re.compile(r"""(?i)containers|memory|helmrelease|\btemplate["']? *:""")
 # A variable such as "LIMIT: 2Gi" or "MEM: 512m".
 _SIZE_VARIABLE = re.compile(r"""\d[MG]i\b|(?i:mem(?:ory)?(?:_?limit)?)["']?:""")
 
@@ -56,23 +59,36 @@ def may_affect_memory(text: str) -> bool:
         return True
     if seems_to_have_block(text) or has_kubelet_memory_settings(text):
         return True
-    # Helm values can have a kind too, and the template of any file can insert text.
-    objects = (document for document in text.split("\n---") if "apiVersion" in document)
-    return any(map(_object_may_affect_memory, objects))
+    # Helm values can have a kind too.
+    objects = (document for document in _documents(text) if "apiVersion" in document)
+    return any(not _KINDS.isdisjoint(_own_kinds(document)) for document in objects)
 
 
-def is_harmless_yaml(text: str | None, deployers: Container[str]) -> bool:
-    """Judge the unread part of a YAML or JSON file, which is None if even its text is unknown.
-
-    `deployers` are the kinds that count as pods, because they can lead to some.
-    """
-    if text is None or may_affect_memory(text):
+def is_harmless_yaml(text: str) -> bool:
+    """Return whether the unread part of a YAML or JSON file has no pod, policy or size."""
+    if may_affect_memory(text) or seems_to_state_memory(text) or seems_to_configure_kubelet(text):
         return False
-    if seems_to_state_memory(text) or seems_to_configure_kubelet(text):
-        return False  # That is a gap even in a file that does not resemble a manifest.
-    if any(map(_object_may_affect_memory, text.split("\n---"))):
-        return False  # This file does resemble one, even if it lacks an apiVersion.
-    return not any(kind in deployers for kind in deployers_in_template(text))
+    kinds = (kind for document in _documents(text) for kind in _own_kinds(document))
+    if any(kind in _KINDS or not kind.isalnum() for kind in kinds):
+        return False
+    return not (_FIELD_OF_OBJECT.search(text) or any(map(_INSERTION.search, ACTION.findall(text))))
+
+
+def mentions_pods(text: str) -> bool:
+    """Return whether text has any word about pods or memory, even in an alert or a comment."""
+    return _POD_WORD.search(text) is not None
+
+
+def has_deployer_or_node_settings(text: str) -> bool:
+    """Return whether text has an object whose syntax error stops a deployment or a node."""
+    kinds = (kind for _, kind in _KIND_LINE.findall(text))
+    return any(deployers_in_template(text)) or not _NODE_KINDS.isdisjoint(kinds)
+
+
+def has_size_in_config_map(text: str) -> bool:
+    """Return whether text has a ConfigMap from which a pod can get a size, such as its heap's."""
+    config_maps = (item for item in _documents(text) if "ConfigMap" in _own_kinds(item))
+    return any(_SIZE_VARIABLE.search(item) or may_state_size(item) for item in config_maps)
 
 
 def has_kubelet_memory_settings(text: str) -> bool:
@@ -80,13 +96,8 @@ def has_kubelet_memory_settings(text: str) -> bool:
     return bool(_KUBELET_KIND.search(text) and _MEMORY_LINE.search(text))
 
 
-def _object_may_affect_memory(text: str) -> bool:
-    kinds = _own_kinds(text)
-    if any(kind in _KINDS or not kind.isalnum() for kind in kinds):
-        return True
-    if "ConfigMap" in kinds and (_SIZE_VARIABLE.search(text) or may_state_size(text)):
-        return True
-    return bool(_FIELD_OF_OBJECT.search(text)) or any(map(_INSERTION.search, ACTION.findall(text)))
+def _documents(text: str) -> list[str]:
+    return text.split("\n---")
 
 
 def _own_kinds(document: str) -> list[str]:

@@ -15,6 +15,7 @@ NAMESPACE = "apiVersion: v1\nkind: Namespace\nmetadata:\n  name: shop\n"
 BROKEN = NAMESPACE + "kind: Role\n"
 INVALID = "apiVersion: v1\nkind: Service\nmetadata: web\n"
 RELEASE = "apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nmetadata:\n  name: db\n"
+ALERT = "apiVersion: example.com/v1\nkind: Alert\nsummary: {{ pod }} uses too much memory\n"
 SCAFFOLD = "namespace: {{ team }}\nresources:\n- "
 FLUX = """\
 apiVersion: kustomize.toolkit.fluxcd.io/v1
@@ -40,6 +41,10 @@ def encrypted(**body: object) -> str:
         (f"{WORKER}---\n{BROKEN}".replace("\n", "\r\n"), 0),
         (f"{INVALID}---\n{WORKER}", 0),
         (RELEASE.replace("db", "{{ name }}"), 0),
+        (ALERT, 0),
+        (NAMESPACE.replace("Namespace", "ConfigMap") + "data: {JAVA_OPTS: -Xmx1g\n", 3),
+        ("apiVersion: v1alpha1\nkind: OOMConfig\ntriggerExpression: [\n", 3),
+        ("kind: KubeletConfiguration\nevictionHard: [\n", 3),
         (f"{BROKEN}---\n{WORKER}", 3),  # Reading ends at the error.
         (f"{NAMESPACE}---\n{BROKEN}---\n{WORKER}".replace("\n", "\r"), 3),
         (f"{NAMESPACE}---\n{WORKER}{NAMESPACE}", 3),
@@ -64,6 +69,7 @@ def test_unreadable_text_is_open_only_if_it_can_matter(text: str, code: int) -> 
     "files",
     [
         {"a/other.yaml": BROKEN, "flux.yaml": FLUX},
+        {"a/other.yaml": ALERT, "flux.yaml": FLUX},
         {
             "a/other.yaml": BROKEN.replace("Namespace", "ConfigMap"),
             "db.yaml": RELEASE + "spec: {valuesFrom: [{kind: ConfigMap, name: shop}]}",
