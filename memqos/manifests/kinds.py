@@ -52,6 +52,8 @@ _KINDS_WITHOUT_PODS = {
     "apps": frozenset({"ControllerRevision"}),
     "extensions": frozenset({"Ingress", "NetworkPolicy", "PodSecurityPolicy"}),
 }
+# These groups have no custom resources, so an unknown kind in them is a mistake.
+_BUILTIN_GROUPS = (_CORE, "apps", "batch", "extensions")
 _GROUPS_WITHOUT_PODS = frozenset(
     {
         "admissionregistration.k8s.io",
@@ -94,7 +96,7 @@ def creates_no_pods(kind: str, group: str | None) -> bool:
 
 def nearest_kind(kind: str, group: str | None) -> str | None:
     """Suggest a correction for a misspelled built-in kind or a wrong group, or return None."""
-    if group and "." in group:  # The group of a custom resource must have a dot.
+    if group is not None and group not in _BUILTIN_GROUPS:
         return None
     groups = {**_SUPPORTED_KINDS, **dict.fromkeys(POLICY_KINDS, (_CORE,))}
     if kind in groups:
@@ -102,6 +104,14 @@ def nearest_kind(kind: str, group: str | None) -> str | None:
     known = {name.lower(): name for name in groups}
     similar = nearest(kind.lower(), known, 0.8)
     return known[similar] if similar else None
+
+
+def has_misspelled_group(kind: str, group: str | None) -> bool:
+    """Recognize an unsupported object such as the Deployment of ``app/v1``.
+
+    It is no custom resource, because the group of one must have a dot.
+    """
+    return bool(group and "." not in group) and (kind in WORKLOAD_KINDS or kind in POLICY_KINDS)
 
 
 def resembles_manifest(content: bytes, *, has_json_comment: bool = False) -> bool:

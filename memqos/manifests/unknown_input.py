@@ -22,7 +22,9 @@ from memqos.manifests.custom_resources import seems_to_create_pods
 from memqos.manifests.gitops import deployer_in_other_case
 from memqos.manifests.kinds import POLICY_KINDS, creates_no_pods, nearest_kind
 from memqos.manifests.objects import APIObject, is_manifest
-from memqos.reporting.findings import Location, Note
+from memqos.reporting.advice import fix
+from memqos.reporting.findings import Finding, Location, Note
+from memqos.reporting.rules.manifests import NOT_CHECKED
 
 
 _MAX_LISTED_FIELDS = 5
@@ -194,6 +196,10 @@ class SkippedObjects:
             raise InputError(f"{problem}; did you mean {suggestion}?", path=path)
         if self._strict:
             raise InputError(f"unknown kind {item.qualified_kind}", path=path)
+        self.count(item)
+
+    def count(self, item: APIObject) -> None:
+        """Record that an object may create pods that memqos has not planned."""
         self.unknown_kinds[item.qualified_kind] += 1
         if item.qualified_kind not in self.operator_kinds and seems_to_create_pods(item):
             self.operator_kinds.add(item.qualified_kind)
@@ -206,6 +212,22 @@ class SkippedObjects:
         template = document.template
         location = Location(template) if template else Location(source, document.line)
         self.kubelet_objects.setdefault(source, []).append(KubeletObject(body, location))
+
+
+def misspelled_group(item: APIObject, subject: str, location: Location) -> Finding:
+    """Return the gap for a workload or a policy in an API group that cannot exist."""
+    meant = str(nearest_kind(item.kind, "")).partition(" ")[0]
+    return Finding(
+        rule=NOT_CHECKED,
+        message=f"Kubernetes has no {item.kind} in this API group, so memqos has checked only the "
+        "quantities in this object.",
+        summary="an object has a misspelled API group",
+        predicate="has a misspelled API group",
+        advice=fix(f"Set its apiVersion to {meant}."),
+        pod=subject,
+        location=location,
+        evidence={"reason": "unplanned-template"},  # Baselines store this word.
+    )
 
 
 def _config_kind(item: APIObject) -> FileKind | None:

@@ -13,7 +13,6 @@ from tests.support.repository.repositories import (
     gaps,
     limits,
     plan,
-    unchecked,
     write_files,
 )
 
@@ -82,6 +81,7 @@ def test_own_template_does_not_hide_a_deeper_one() -> None:
 
     assert (result.code, limits(result)) == (0, {"linux": 200})
     assert "operators' pods" in memqos("plan-cgroups", ".").out
+    assert plan("--fail-on-unknown-kinds").code == 0
 
 
 @pytest.mark.parametrize("block", [WRONG_UNIT, ABOVE_LIMIT])
@@ -97,8 +97,29 @@ def test_workload_with_a_misspelled_group_is_no_custom_resource(version: str) ->
 
     result = plan()
 
-    assert result.code == 3
-    assert "apps/v1 Deployment" in unchecked(result)[0]
+    assert (result.code, len(gaps(result))) == (3, 1)
+    assert "Set its apiVersion to apps/v1." in memqos("plan-cgroups", ".").out
+
+
+def test_older_baseline_accepts_a_misspelled_group() -> None:
+    entry = {
+        "code": "not-checked",
+        "pod": "Deployment.app/shop/web@a.yaml",
+        "severity": "warning",
+        "file": "a.yaml",
+        "cause": "unplanned-template",
+    }
+    baseline = {"apiVersion": "memqos/v1", "kind": "Baseline", "findings": [entry]}
+    misspelled = deployment().replace("apps/v1", "app/v1")
+    write_files({"a.yaml": misspelled, "b.yaml": deployment(), "old.json": json.dumps(baseline)})
+
+    assert plan("--baseline", "old.json", "--fail-on", "warning").code == 0
+
+
+def test_similar_kind_of_another_tool_is_no_misspelling() -> None:
+    write_files({"ci.yaml": "apiVersion: tool/v1\nkind: Jobs\n", "web.yaml": deployment()})
+
+    assert plan().code == 0
 
 
 @pytest.mark.parametrize(
