@@ -26,6 +26,17 @@ from memqos.repository.kustomizations.model import Original
 _CHART_ORIGIN = re.compile(
     rf"(?m)^ +path: .*{re.escape(CHART_OUTPUTS)}/([0-9]{{1,9}})/([0-9]{{1,9}})\.yaml".encode()
 )
+# A line such as "kind: ENC[AES256_GCM,data:djE=,iv:AAAA,tag:AAAA,type:str]".
+_ENCRYPTED_IDENTITY = re.compile(rb"""(?m)^[ \t]*"?(?:kind|name|namespace)"?: "?ENC\[[^]\n]*""")
+
+
+def without_commas_in_identities(manifest: bytes) -> bytes:
+    """Replace the commas in the encrypted kinds, names and namespaces of a file.
+
+    Kustomize records the earlier names of an object in lists with commas, and would panic as soon
+    as it sets a namespace or a prefix. A deployer decrypts the file first.
+    """
+    return _ENCRYPTED_IDENTITY.sub(lambda match: match[0].replace(b",", b";"), manifest)
 
 
 def near_locations(original: Original, root: str) -> dict[str, str]:

@@ -144,3 +144,18 @@ def test_keys_of_an_encrypted_object_decide(
         write_files({"a/kustomization.yaml": kustomization})
 
     assert plan().code == code
+
+
+def test_encrypted_secret_can_get_a_namespace_and_a_prefix() -> None:
+    secret = json.loads(encrypted(data={"a": CIPHERTEXT}))
+    write_files(
+        {
+            "a/kustomization.yaml": "{namespace: b, namePrefix: c-, resources: [a.yaml, b.yaml]}",
+            "a/a.yaml": json.dumps(secret, indent=2),
+            "a/b.yaml": WORKER,
+        }
+    )
+
+    result = plan()
+
+    assert (result.code, list(limits(result))) == (0, ["c-worker"])
