@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 
 from memqos.base.wording import sentence
+from memqos.cgroup.drivers import Driver
 from memqos.errors import InputError
 from memqos.formats.documents import wrap_mapping
 from memqos.kubelet.config import QOS_GATE, KubeletConfig, with_source
@@ -34,14 +35,22 @@ _EMPTY_FOR_TALOS = {"apiVersion": "v1alpha1", "kind": "KubeletConfig"}
 
 
 def check_found_configs(
-    targets: Iterable[ManifestSet], minor_version: int | None, *, has_config: bool
+    targets: Iterable[ManifestSet],
+    minor_version: int | None,
+    driver: Driver | None,
+    *,
+    has_config: bool,
 ) -> Report:
-    """Check each configuration in the targets. `has_config` says whether the plan has one."""
+    """Check each configuration in the targets. `has_config` says whether the plan has one.
+
+    `driver` is the one that the user has named. It does not apply to another pool.
+    """
+    driver = None if has_config else driver
     findings: list[Finding] = []
     for target in targets:
         for source in target.config_files:
             for objects in _configurations(target.kubelet_objects.get(source, ())):
-                findings += _check(objects, minor_version, has_config=has_config)
+                findings += _check(objects, minor_version, driver, has_config=has_config)
     return Report(findings=findings)
 
 
@@ -53,7 +62,11 @@ def _configurations(objects: Sequence[KubeletObject]) -> list[Sequence[KubeletOb
 
 
 def _check(
-    objects: Sequence[KubeletObject], minor_version: int | None, *, has_config: bool
+    objects: Sequence[KubeletObject],
+    minor_version: int | None,
+    driver: Driver | None,
+    *,
+    has_config: bool,
 ) -> Iterator[Finding]:
     body, location = objects[0].body, objects[0].location
     is_running = "kubeletconfig" in body  # A kubelet already runs with a saved /configz.
@@ -69,7 +82,7 @@ def _check(
         # Another file can supply what a drop-in, or a file of Talos, k3s or RKE2, lacks.
         if "kind" not in body or is_drop_in(location.file, ()):
             config = with_source(config, is_partial=True, is_pool=False)
-        plan = draft_plan(config, NodeFacts(), (), kubelet_version=minor_version)
+        plan = draft_plan(config, NodeFacts(), (), kubelet_version=minor_version, driver=driver)
     except InputError as error:
         yield _not_used(location) if is_running else _inconclusive(location, error.message)
         return
@@ -86,19 +99,21 @@ def _check(
         )
     doubts = [note.message for note in plan.report.unchecked]
     doubts += [finding.message for finding in plan.report.open_findings]
-    if not has_config and (doubts or _can_change_plan(plan)):
+    if not has_config and (doubts or _can_change_plan(plan, driver)):
         yield _not_used(location)
     elif doubts:
         yield _inconclusive(location, doubts[0])
 
 
-def _can_change_plan(plan: Plan) -> bool:
+def _can_change_plan(plan: Plan, driver: Driver | None) -> bool:
     """Return whether the plan for a file differs from that for the same file without settings."""
     config = plan.config.kubelet
     # Talos adds defaults of its own, which are not what the file states.
     empty = as_config(_EMPTY_FOR_TALOS) if config.source.is_talos else KubeletConfig()
     empty = with_source(empty, added_reservations=config.source.added_reservations)
-    default = draft_plan(empty, NodeFacts(), (), kubelet_version=plan.config.minor_version)
+    default = draft_plan(
+        empty, NodeFacts(), (), kubelet_version=plan.config.minor_version, driver=driver
+    )
     if not (plan.has_values and default.has_values):
         return True
     return _effects(plan) != _effects(default) or bool(setting_changes(default, plan))

@@ -178,6 +178,12 @@ def test_found_kubelet_file_is_open_only_if_it_can_change_the_plan(text, is_open
     assert result.code == (3 if is_open else 0)
 
 
+def test_found_kubelet_file_with_the_named_driver_is_no_gap():
+    write_files({"web.yaml": deployment(), "node.yaml": KUBELET + "cgroupDriver: cgroupfs"})
+
+    assert plan("--cgroup-driver", "cgroupfs").code == 0
+
+
 def test_drop_in_is_no_gap_once_its_directory_is_passed():
     reserved = "reservedMemory: [{numaNode: 0, limits: {memory: 100Mi}}]"
     drop_in = KUBELET + "memoryManagerPolicy: Static"
