@@ -393,3 +393,15 @@ def test_local_pod_has_the_size_that_kustomize_gives_it_beside_the_base(seed, wo
 
     size = int(container["resources"]["limits"]["memory"].removesuffix("Mi"))
     assert (result.code, limits(result)) == (0, {local["metadata"]["name"]: size})
+
+
+def test_two_generators_can_merge_into_one_remote_object():
+    kustomization = """\
+resources: [https://example.invalid/install.yaml, web.yaml]
+configMapGenerator:
+- {name: settings, behavior: merge, literals: [a=b]}
+- {name: settings, behavior: merge, literals: [c=d]}
+"""
+    write_files({"app/kustomization.yaml": kustomization, "app/web.yaml": deployment()})
+
+    assert plan().code == 0
