@@ -132,6 +132,23 @@ def _list_patterns(patterns: Iterable[str]) -> str:
     return f"list {join_words(anchored)} under exclude in .memqos.yaml"
 
 
+def skip_hint(*paths: str) -> str:
+    """Return the end of the message about a file that cannot be used."""
+    return f" (to skip the file, {exclude_hint(*paths)})"
+
+
+def join_skip_hints(messages: Sequence[str]) -> tuple[Sequence[str], str]:
+    """Take the `skip_hint` out of the messages if several have one, and return one for all."""
+    pattern = re.compile(r" \(to skip the file, list (.+) under exclude in (.+)\)$")
+    hints = list(filter(None, map(pattern.search, messages)))
+    if len(hints) < 2:
+        return messages, ""
+    files = list(dict.fromkeys(hint[1] for hint in hints))
+    subject = "the file" if len(files) == 1 else "these files"
+    joined = f"To skip {subject}, list {join_words(files)} under exclude in {hints[0][2]}."
+    return [pattern.sub("", message) for message in messages], joined
+
+
 def without_excluded_file(text: str) -> str:
     """Remove the path from an `exclude_hint` for one file, to compare it with that for another."""
     return re.sub(r"\blist (?:(?! list | and ).)+? under exclude\b", "list under exclude", text)

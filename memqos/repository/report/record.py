@@ -16,7 +16,13 @@ from memqos.reporting.findings import Finding, Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 from memqos.reporting.report import Report
 from memqos.repository.files.environments import seems_to_be_environment
-from memqos.repository.files.errors import Cause, check_output_hint, exclude_hint, respell_hints
+from memqos.repository.files.errors import (
+    Cause,
+    check_output_hint,
+    exclude_hint,
+    respell_hints,
+    skip_hint,
+)
 from memqos.repository.files.omissions import list_paths
 from memqos.repository.files.paths import Paths, parents_of
 from memqos.repository.problems import Identity, Problem
@@ -87,7 +93,7 @@ class ScanRecord:
             if problem.subject is None:
                 message = str(problem.error)
                 if problem.exclusions:
-                    message += f" (to skip the file, {exclude_hint(*problem.exclusions)})"
+                    message += skip_hint(*problem.exclusions)
                 unchecked.append(Note(redact_urls(message), invalid_field=problem.invalid_field))
             elif self.options.must_render or not problem.is_acceptable:
                 unchecked.append(as_note(self._case(problem, problem.subject)))

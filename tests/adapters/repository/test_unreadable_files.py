@@ -159,3 +159,13 @@ def test_encrypted_secret_can_get_a_namespace_and_a_prefix() -> None:
     result = plan()
 
     assert (result.code, list(limits(result))) == (0, ["c-worker"])
+
+
+def test_broken_files_share_one_way_out() -> None:
+    broken = WORKER + " a: [\n"
+    write_files({"web.yaml": deployment(), "a.yaml": broken, "b/c.yaml": broken})
+
+    screen = " ".join(memqos("plan-cgroups", ".").out.split())
+
+    assert screen.count("under exclude") == 1
+    assert "list ./a.yaml and b/c.yaml under exclude" in screen
