@@ -120,7 +120,7 @@ def possible_owners(pod_name: str, kinds: Iterable[str] = _POD_SUFFIX_BY_KIND) -
 def owners_of_shortened_name(pod_name: str) -> Iterator[Owner]:
     """Yield the further workloads that fit a name if it was cut, in the form `as_in_pod_names`."""
     prefix = pod_name[:_MAX_PREFIX]
-    if not re.fullmatch(f"{_RANDOM}{{5}}", pod_name[_MAX_PREFIX:]):
+    if prefix == pod_name or not re.fullmatch(f"{_RANDOM}{{5}}", pod_name[_MAX_PREFIX:]):
         return
     for kind in _KINDS_WITH_GENERATED_NAMES:
         yield Owner(kind, prefix)

@@ -126,6 +126,8 @@ def _owners_by_name(pod_name: str, kinds: Iterable[str]) -> Iterator[Owner]:
 
 def _containers_with_several_sizes(pods: Sequence[Pod]) -> set[str]:
     """Compare one pod of each definition. In a rollout, the pods of one definition differ too."""
+    if len(pods) == 1:
+        return set()
     definitions = {workload_object(pod): pod for pod in pods}
     sizes = defaultdict(set)
     for pod in definitions.values():
