@@ -204,14 +204,15 @@ class UsageTable:
 
     @property
     def best_factor(self) -> float | None:
-        """The lowest factor that suits every container that some factor can help."""
-        # Page cache can fill any limit, so it must not decide the factor for all other containers.
-        factors = (
-            needed.for_headroom if needed.is_decided_by_cache else max(needed)
-            for _, needed in self._needs
-            if needed.for_headroom < NO_THROTTLING
-        )
-        return max(factors, default=None)
+        """The lowest factor that suits every container that some factor can help.
+
+        Page cache can fill any limit, so it must not decide the factor for all other containers.
+        If it decides for all of them, there is no such factor.
+        """
+        needs = [needed for _, needed in self._needs if needed.for_headroom < NO_THROTTLING]
+        if all(needed.is_decided_by_cache for needed in needs):
+            return None
+        return max(item.for_headroom if item.is_decided_by_cache else max(item) for item in needs)
 
     @property
     def throttles(self) -> bool:

@@ -122,7 +122,7 @@ def _best_factor_text(usage: UsageTable) -> str:
     if beyond:
         sentences.append(f"No factor leaves headroom for {counted(len(beyond), 'workload')}.")
     if factor:
-        subject = "All other" if beyond else "All"
+        subject = "All other" if beyond else "All checked"
         sentences.append(f"{subject} containers have headroom with a factor of {factor} or more.")
         if cached := usage.risk_of(factor).working_set_above:
             sentences.append(

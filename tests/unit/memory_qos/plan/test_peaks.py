@@ -301,6 +301,12 @@ def test_best_factor_does_not_depend_on_the_planned_one(config: Any) -> None:
     assert plan.to_dict()["suggestedFactor"] == 0.77
 
 
+def test_no_factor_is_named_if_page_cache_decides_for_all_containers() -> None:
+    plan = plan_with([workload("db")], peak("shop/db-0", 50, 290))
+
+    assert plan.to_dict()["suggestedFactor"] is None
+
+
 def test_all_findings_offer_the_same_factor_which_settles_them() -> None:
     pods, peaks = (
         [workload("a"), workload("b")],
