@@ -61,6 +61,16 @@ def test_peaks_can_be_piped_and_are_never_left_unused(
     assert memqos("plan-cgroups", *arguments, *HALF, stdin=piped).code == exit_code
 
 
+def test_manifest_without_a_namespace_leads_to_the_pod_list() -> None:
+    save("db.json", workload("db") | {"metadata": {"name": "db"}})
+    save("peaks.json", response(peak("shop/db-0", 250)))
+
+    result = check(*HALF)
+
+    assert result.code == 3
+    assert "'kubectl get pods -A -o json'" in " ".join(result.out.split())
+
+
 def test_settings_give_the_peaks_to_the_command_and_to_the_library() -> None:
     save("db.json", workload("db"))
     save("peaks.json", response(peak("shop/db-0", 290)))
