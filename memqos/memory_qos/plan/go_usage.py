@@ -18,7 +18,6 @@ from memqos.memory_qos.plan.pod_edits import apply_edit, intended_edit
 from memqos.memory_qos.plan.throttled import with_headroom
 from memqos.memory_qos.plan.usage_findings import Measured
 from memqos.memory_qos.plan.values import plan_files
-from memqos.memory_qos.usage_table import UsageSource
 from memqos.reporting.advice import Advice, with_remark
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules.memory_qos import GO_LIMIT_ABOVE_HIGH, USAGE_RULES
@@ -116,8 +115,7 @@ def _join(advice: Advice, go_advice: Advice) -> Advice:
 
 def _has_headroom(item: Measured, warning: Finding) -> bool:
     """Return whether a peak shows that a container stays well below its memory.high."""
-    has_peak = any(sample.source is UsageSource.PEAK for sample in item.samples)
-    if not has_peak or item.has_ambiguous_peaks:
+    if not item.has_peak or item.has_ambiguous_peaks:
         return False
     high = warning.evidence["high_bytes"]
     # The containers share their pod's memory.high, and their peaks do not add up.

@@ -36,7 +36,7 @@ from memqos.reporting.advice import (
 )
 from memqos.reporting.findings import Evidence, Finding
 from memqos.reporting.resize import RAISE_LIMIT_ALONE, RAISE_REQUEST_AND_LIMIT
-from memqos.reporting.rules import Severity
+from memqos.reporting.rules import Rule, Severity
 from memqos.reporting.rules import memory_qos as rules
 
 
@@ -88,6 +88,11 @@ class Measured(NamedTuple):
     samples: Sequence[Sample]
     has_ambiguous_peaks: bool
     current_high: int | None
+
+    @property
+    def has_peak(self) -> bool:
+        """Whether any sample is a peak."""
+        return any(sample.source is UsageSource.PEAK for sample in self.samples)
 
     @property
     def largest(self) -> Sample:
@@ -200,14 +205,7 @@ def _risk_finding(item: Measured, risk: _Risk, sample: Sample, new_limit: int) -
         rule = rules.WOULD_STALL
     elif risk in (_Risk.NEAR_HIGH, _Risk.SWAPS):
         rule = rules.NEAR_MEMORY_HIGH
-    finding = Finding(
-        rule=rule,
-        message=message,
-        pod=target.pod.path,
-        container=target.cgroup.container,
-        evidence=_evidence(target, sample),
-        advice=advice,
-    )
+    finding = _finding(rule, target, sample, message, advice)
     if risk is _Risk.STALLS_IF_SAME_DEFINITION:
         return _left_open(finding, "might stall at its planned memory.high")
     if risk is _Risk.ABOVE_LIMIT:
@@ -268,13 +266,20 @@ def _size_and_origin(size: int, sample: Sample) -> str:
     return f"{format_bytes(size)} {origin} pod {sample.pod}"
 
 
-def _evidence(target: Target, sample: Sample) -> Evidence:
+def _finding(rule: Rule, target: Target, sample: Sample, message: str, advice: Advice) -> Finding:
     evidence = Evidence(anon_bytes=sample.usage.anon_bytes)
     if target.high:
         evidence["high_bytes"] = target.high
     if target.own_limit:
         evidence["limit_bytes"] = target.own_limit
-    return evidence
+    return Finding(
+        rule=rule,
+        message=message,
+        pod=target.pod.path,
+        container=target.cgroup.container,
+        evidence=evidence,
+        advice=advice,
+    )
 
 
 def _make_room(item: Measured, new_limit: int) -> Advice:
@@ -315,19 +320,13 @@ def _cache_findings(item: Measured, *, has_other_finding: bool) -> Iterator[Find
     planned = _planned_high(target)
     sample = max(item.samples, key=lambda sample: sample.usage.working_set_bytes)
     if sample.usage.working_set_bytes > target.high + target.swap:
-        finding = Finding(
-            rule=rules.CACHE_ABOVE_HIGH,
-            message=(
-                f"The working set ({_size_and_origin(sample.usage.working_set_bytes, sample)}) "
-                f"exceeds {planned}. kubelet does not report whether "
-                f"{format_bytes(sample.usage.possible_tmpfs_bytes)} of it is page cache, or tmpfs "
-                "and shared memory, with which the container would stall."
-            ),
-            pod=target.pod.path,
-            container=target.cgroup.container,
-            evidence=_evidence(target, sample),
-            advice=_CHECK_SHARED_MEMORY,
+        message = (
+            f"The working set ({_size_and_origin(sample.usage.working_set_bytes, sample)}) "
+            f"exceeds {planned}. kubelet does not report whether "
+            f"{format_bytes(sample.usage.possible_tmpfs_bytes)} of it is page cache, or tmpfs "
+            "and shared memory, with which the container would stall."
         )
+        finding = _finding(rules.CACHE_ABOVE_HIGH, target, sample, message, _CHECK_SHARED_MEMORY)
         yield evolve(
             _left_open(finding, "would stall if its cache is tmpfs"),
             summary="memqos cannot tell whether a container would stall",
@@ -335,15 +334,10 @@ def _cache_findings(item: Measured, *, has_other_finding: bool) -> Iterator[Find
         return
     sample = max(item.samples, key=lambda sample: sample.usage.total_bytes)
     if sample.usage.total_bytes > target.high and not has_other_finding:
-        yield Finding(
-            rule=rules.CACHE_ABOVE_HIGH,
-            message=f"Usage ({_size_and_origin(sample.usage.total_bytes, sample)}) exceeds "
-            f"{planned} only because of page cache.",
-            pod=target.pod.path,
-            container=target.cgroup.container,
-            evidence=_evidence(target, sample),
-            advice=no_action("The kernel reclaims page cache."),
-        )
+        usage = _size_and_origin(sample.usage.total_bytes, sample)
+        message = f"Usage ({usage}) exceeds {planned} only because of page cache."
+        advice = no_action("The kernel reclaims page cache.")
+        yield _finding(rules.CACHE_ABOVE_HIGH, target, sample, message, advice)
 
 
 def offer_factor(finding: Finding, table: UsageTable | None) -> Finding:
