@@ -23,9 +23,8 @@ _WORKING_SET: Final = "W/CACHE"
 
 def coverage_sentence(usage: UsageTable | None) -> str:
     """Say how many containers have a peak, and from which period. Without peaks, it is empty."""
-    if usage is None or usage.period is None:
+    if usage is None or usage.period is None or not (containers := usage.containers):
         return ""
-    containers = usage.containers
     found = sum(row.has_peak for row in containers)
     hours, end = usage.period.hours, datetime.fromtimestamp(usage.period.end_time, UTC)
     length = f"{counted(hours, 'hour')} of data" if hours else "what may be less than an hour"
@@ -122,7 +121,7 @@ def _best_factor_text(usage: UsageTable) -> str:
     if beyond:
         sentences.append(f"No factor leaves headroom for {counted(len(beyond), 'workload')}.")
     if factor:
-        subject = "All other" if beyond else "All checked"
+        subject = "All other checked" if beyond else "All checked"
         sentences.append(f"{subject} containers have headroom with a factor of {factor} or more.")
         if cached := usage.risk_of(factor).working_set_above:
             sentences.append(

@@ -71,6 +71,15 @@ def test_manifest_without_a_namespace_leads_to_the_pod_list() -> None:
     assert "'kubectl get pods -A -o json'" in " ".join(result.out.split())
 
 
+def test_screen_counts_no_peaks_if_no_pod_is_valid() -> None:
+    save("db.json", workload("db", "2Gi", "1Gi"))
+    save("peaks.json", response(peak("shop/db-0", 250)))
+
+    result = check(*HALF)
+
+    assert (result.code, "Peaks cover" in result.out) == (1, False)
+
+
 def test_settings_give_the_peaks_to_the_command_and_to_the_library() -> None:
     save("db.json", workload("db"))
     save("peaks.json", response(peak("shop/db-0", 290)))
