@@ -62,7 +62,7 @@ def test_make_demo_installs_only_runtime_dependencies(clone: Path) -> None:
 
     output = run_shell(make_demo, clone, NEW_USER)
 
-    assert verdicts(output) == ["OK", "FAIL", "OK", "OK", "OK", "FAIL", "OK"]
+    assert verdicts(output) == ["OK", "FAIL", "OK", "OK", "OK", "FAIL", "FAIL", "OK"]
     assert not (clone / ".venv/bin/pytest").exists()
     # The test suite cannot run itself, so CI must.
     at_each_landing = [step.run for step in read_steps(ROOT) if not (step.paths or step.only_full)]
