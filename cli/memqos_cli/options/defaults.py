@@ -185,11 +185,6 @@ def read_settings() -> Settings:
     return Settings() if is_isolated() else read_settings_file()
 
 
-def is_preset(name: str) -> bool:
-    """Return whether an option has its value from the settings or the environment."""
-    return name in dict(_applied_presets(click.get_current_context()))
-
-
 def is_isolated() -> bool:
     """Return whether --isolated is set."""
     return bool(click.get_current_context().meta.get(_ISOLATED))

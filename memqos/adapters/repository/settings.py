@@ -35,12 +35,11 @@ PRESETS = (
     "node-file",
     "output",
     "page-size",
-    "peaks",
     "source-dir",
     "talos-version",
 )
 _LIST_PRESETS = ("fail-on", "kubelet-config")
-PATH_PRESETS = ("baseline", "config", "kubelet-config", "node-file", "peaks", "source-dir")
+PATH_PRESETS = ("baseline", "config", "kubelet-config", "node-file", "source-dir")
 
 
 @frozen

@@ -80,16 +80,16 @@ def test_screen_counts_no_peaks_if_no_pod_is_valid() -> None:
     assert (result.code, "Peaks cover" in result.out) == (1, False)
 
 
-def test_settings_give_the_peaks_to_the_command_and_to_the_library() -> None:
+def test_command_and_library_give_a_repository_the_same_rows() -> None:
     save("db.json", workload("db"))
     save("peaks.json", response(peak("shop/db-0", 290)))
-    Path(".memqos.yaml").write_text("peaks: peaks.json")
 
-    document = memqos("plan-cgroups", ".", "-o", "json").json
+    document = memqos("plan-cgroups", ".", "--peaks", "peaks.json", "-o", "json").json
+    result = plan_repository(".", PlanOptions(peaks="peaks.json"))
 
     assert [row["anonBytes"] for row in document["workloadUsage"]] == [290 * MIB]
-    assert plan_repository(".").to_dict()["workloadUsage"] == document["workloadUsage"]
-    assert plan_repository(".", PlanOptions(peaks="")).plan.workload_usage == ()
+    assert result.to_dict()["workloadUsage"] == document["workloadUsage"]
+    assert plan_repository(".").plan.workload_usage == ()
 
 
 @pytest.mark.parametrize(("other_limit", "exit_code"), [("2Gi", 3), ("300Mi", 1)])
