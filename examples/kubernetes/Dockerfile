@@ -1,4 +1,4 @@
-# docker build --file examples/kubernetes/Dockerfile --tag registry.example.com/memqos:0.24.0 .
+# docker build --file examples/kubernetes/Dockerfile --tag registry.example.com/memqos:0.25.0 .
 #
 # Build from the repository root. Dockerfile.dockerignore keeps the context small.
 FROM python:3.15-slim AS build

@@ -10,6 +10,6 @@ components:
 images:
   - name: memqos
     newName: registry.example.com/memqos
-    newTag: 0.24.0
+    newTag: 0.25.0
 # Add every patch to this one list. If a file repeats the key, Kustomize drops the earlier list.
 patches:

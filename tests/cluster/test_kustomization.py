@@ -29,7 +29,7 @@ def test_one_setting_changes_every_image(objects: list[Any]) -> None:
         each for pod in pods for each in pod["containers"] + pod.get("initContainers", [])
     ]
 
-    assert [each["image"] for each in containers] == ["mirror.example.com/memqos:0.24.0"] * 3
+    assert [each["image"] for each in containers] == ["mirror.example.com/memqos:0.25.0"] * 3
 
 
 def test_api_server_accepts_the_built_in_kinds_without_warnings(
