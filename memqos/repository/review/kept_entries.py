@@ -2,8 +2,7 @@
 
 An entry goes only if the run has checked its place, and its finding is gone. For a part of a
 repository, that leaves a doubt: an overlay, a deployer or a LimitRange in another folder can cause
-a finding that points into that part, and a file can have moved to another folder. A run on the
-whole repository settles it.
+a finding that points into that part. A run on the whole repository settles it.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from memqos.reporting.baseline import (
 )
 from memqos.reporting.findings import expand_findings
 from memqos.repository.review.checked_part import Run
-from memqos.repository.review.moved_entries import moved_entries
+from memqos.repository.review.entry_names import EntryNames
 
 
 def sort_entries(
@@ -43,19 +42,13 @@ def sort_entries(
     return unchecked, doubtful
 
 
-def still_needed(
-    doubtful: set[BaselineEntry], baseline: Baseline, run: Run, whole: Run | None
-) -> set[BaselineEntry]:
-    """Return those of some entries that must stay, given a run on the whole repository if any.
-
-    An entry whose mistake has moved gets the new file.
-    """
+def still_needed(doubtful: set[BaselineEntry], run: Run, whole: Run | None) -> set[BaselineEntry]:
+    """Return those of some entries that must stay, given a run on the whole repository if any."""
     piped = {entry for entry in doubtful if not run.part.covers(entry)}
     if whole is None:
         return piped.union(filter(run.part.may_come_from_elsewhere, doubtful))
-    moved = set(moved_entries(doubtful, baseline, run, whole).values())
     if whole is run:  # Its own findings renew the entries that are in use.
-        return moved | piped
+        return piped
     hidden = set(filter(whole.part.may_hide, doubtful))
     hidden.update(entry for entry in piped if not whole.part.covers(entry))
-    return moved | hidden | entries_in_use(baseline_of(doubtful), whole.report)
+    return hidden | entries_in_use(baseline_of(doubtful), whole.report, EntryNames(whole.part))

@@ -1,4 +1,4 @@
-"""An entry of a baseline belongs to its file or to its piped job, and follows a move."""
+"""An entry of a baseline belongs to its file or to its piped job, and never follows a move."""
 
 import json
 import shutil
@@ -10,7 +10,7 @@ import pytest
 
 from memqos.adapters.repository_plan import PlanRun
 from tests.support.commands.program import memqos
-from tests.support.repository.baselines import entries, reported, write_baseline
+from tests.support.repository.baselines import entries, reported, suggests_a_move, write_baseline
 from tests.support.repository.gitops import helm_release, limit, to_yaml
 from tests.support.repository.repositories import deployment, write_files
 
@@ -20,6 +20,8 @@ STAGING, PROD = "staging/web.yaml", "prod/web.yaml"
 REMOTE_CHART = {
     "spec": {"chart": "web", "sourceRef": {"kind": "HelmRepository", "name": "charts"}}
 }
+CONFIG = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
+MISSPELLED = to_yaml(CONFIG | {"evictionHrad": {"memory.available": "1Gi"}})
 OLD_PIPED = {
     "code": "limit-below-page",
     "pod": "Deployment/default/web",
@@ -82,8 +84,7 @@ def test_entry_of_a_release_does_not_accept_a_namesake(staging):
 
 
 def test_entry_for_values_goes_once_they_are_fixed_although_no_pod_is_planned():
-    config = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
-    config["memoryReservationPolicy"] = "TieredReservation"
+    config = CONFIG | {"memoryReservationPolicy": "TieredReservation"}
     write_files({"kubelet.yaml": to_yaml(config)})
     sizes = {"cpu": 1, "memory": "1Gi"}
 
@@ -99,19 +100,27 @@ def test_entry_for_values_goes_once_they_are_fixed_although_no_pod_is_planned():
 
 
 def test_entry_for_a_setting_belongs_to_its_kubelet_configuration():
-    config = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
-    misspelled = to_yaml(config | {"evictionHrad": {"memory.available": "1Gi"}})
-    write_files({PROD: RIGHT, "pools/a.yaml": misspelled, "pools/b.yaml": misspelled})
+    write_files({PROD: RIGHT, "pools/a.yaml": MISSPELLED, "pools/b.yaml": MISSPELLED})
     write_baseline("prod", "--kubelet-config=pools/a.yaml")
 
     assert reported("prod", "--kubelet-config=pools/a.yaml") == set()
     assert reported("prod", "--kubelet-config=pools/b.yaml") == {"pools/b.yaml"}
     move("pools/a.yaml", "pools/c.yaml")
-    assert reported("prod", "--kubelet-config=pools/c.yaml") == set()
+    assert reported("prod", "--kubelet-config=pools/c.yaml") == {"pools/c.yaml"}
+    assert suggests_a_move("prod", "--kubelet-config=pools/c.yaml")
     for pool in ("c", "b"):
         write_baseline("prod", f"--kubelet-config=pools/{pool}.yaml")
     assert entries("file") == ["pools/b.yaml", "pools/c.yaml"]
-    assert reported("prod", "--kubelet-config=pools/b.yaml") == set()
+    for pool in ("c", "b"):
+        assert reported("prod", f"--kubelet-config=pools/{pool}.yaml") == set()
+
+
+def test_entry_for_a_setting_accepts_its_configuration_with_a_drop_in_or_from_a_pipe():
+    write_files({PROD: RIGHT, "kubelet.yaml": MISSPELLED, "10-pool.conf": MISSPELLED})
+    write_baseline("prod", "--kubelet-config=kubelet.yaml")
+
+    assert not reported("prod", "--kubelet-config=kubelet.yaml", "--kubelet-config=10-pool.conf")
+    assert not reported("prod", "--kubelet-config=-", stdin=MISSPELLED)
 
 
 def test_entry_of_an_excluded_folder_stays_and_does_not_accept_a_namesake():
@@ -144,14 +153,30 @@ def test_entry_for_a_patch_does_not_accept_that_of_another_overlay(staging):
 
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
-def test_entry_follows_a_mistake_from_a_base_to_its_only_overlay():
+def test_mistake_that_moves_from_a_base_to_its_only_overlay_is_reported_again():
     write_files({"base/kustomization.yaml": "resources: [web.yaml]", "base/web.yaml": WRONG})
     write_files({"prod/kustomization.yaml": "resources: [../base]"})
     write_baseline("prod")
     patched = "resources: [../base]\npatches: [{path: web.yaml}]"
     write_files({"base/web.yaml": RIGHT, "prod/kustomization.yaml": patched, PROD: WRONG})
 
-    assert reported("prod") == reported(".") == set()
+    assert reported("prod") == reported(".") == {PROD}
+    write_baseline("prod")
+    assert (entries("file"), reported(".")) == ([PROD], set())
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_entry_of_a_deleted_overlay_does_not_accept_the_patch_of_another():
+    patched = "namespace: shop\nresources: [../base]\npatches: [{path: web.yaml}]"
+    write_files({"base/kustomization.yaml": "resources: [web.yaml]", "base/web.yaml": RIGHT})
+    for name, patch in (("staging", WRONG), ("test", RIGHT), ("prod", RIGHT)):
+        write_files({f"{name}/kustomization.yaml": patched, f"{name}/web.yaml": patch})
+    write_baseline(".")
+    shutil.rmtree("staging")
+    write_files({PROD: WRONG})
+
+    assert reported(".") == reported("prod") == {PROD}
 
 
 def test_entry_does_not_accept_two_copies_of_its_moved_file():
@@ -166,14 +191,37 @@ def test_entry_does_not_accept_two_copies_of_its_moved_file():
 
 @pytest.mark.usefixtures("_with_and_without_git")
 @pytest.mark.parametrize("new", ["staging/app.yaml", "other/web.yaml"])
-def test_moved_file_keeps_its_entry_whoever_writes(new):
+def test_moved_file_is_reported_until_the_baseline_is_written_again(new):
     write_files({STAGING: WRONG, PROD: RIGHT})
     write_baseline("staging")
     move(STAGING, new)
 
-    assert reported(new) == reported(".") == set()
-    write_baseline("prod")
-    assert entries("file") == [new]
+    assert reported(new) == reported(".") == {new}
+    assert [suggests_a_move(part) for part in (new, ".", "prod")] == [True, True, False]
+    write_baseline(new)
+    assert (entries("file"), reported("."), suggests_a_move(".")) == ([new], set(), False)
+
+
+def test_hint_about_a_move_is_the_only_note_about_its_entry_and_survives_quiet():
+    write_files({STAGING: WRONG})
+    write_baseline(".")
+    move(STAGING, PROD)
+
+    notes = memqos("plan-cgroups", ".", "--baseline=baseline.json").err
+
+    assert STAGING in notes
+    assert "--write-baseline" in notes
+    assert "no longer" not in notes
+    assert suggests_a_move(".", "--quiet")
+
+
+def test_check_does_not_search_the_rest_of_the_repository(monkeypatch):
+    write_files({STAGING: WRONG})
+    write_baseline(".")
+    move(STAGING, PROD)
+    monkeypatch.delattr(PlanRun, "on_repository")
+
+    assert reported("prod") == {PROD}
 
 
 @pytest.mark.parametrize("prod", [WRONG, RIGHT], ids=["both wrong", "one wrong"])
@@ -182,14 +230,16 @@ def test_moved_file_keeps_its_entry_whoever_writes(new):
     ("old", "new"),
     [("envs", "clusters"), ("envs/staging", "envs/test"), (f"envs/{STAGING}", "envs/a.yaml")],
 )
-def test_moved_namesakes_keep_their_entries(old, new, writers, prod):
+def test_moved_namesakes_are_reported_until_the_baseline_is_written_again(old, new, writers, prod):
     write_files({f"envs/{STAGING}": WRONG, f"envs/{PROD}": prod})
     for part in writers:
         write_baseline(part)
     move(old, new)
 
-    assert reported(".") == reported(new) == set()
+    assert reported(".") == reported(new) != set()
+    assert suggests_a_move(".")
     write_baseline(new)
+    assert reported(".") == set()
     assert all(Path(file).exists() for file in entries("file"))
 
 
@@ -205,7 +255,7 @@ def test_entry_of_a_deleted_definition_does_not_accept_the_one_that_is_left():
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
 @pytest.mark.parametrize("directory", [".", "base"])
-def test_entry_for_a_base_follows_its_overlay_only_if_that_is_renamed(directory):
+def test_entry_for_a_base_does_not_pass_to_another_overlay(directory):
     plain, patched = "resources: [../base]", "resources: [../base]\npatches: [{path: web.yaml}]"
     write_files({"base/kustomization.yaml": "resources: [web.yaml]", "base/web.yaml": WRONG})
     write_files({"staging/kustomization.yaml": plain})
@@ -218,19 +268,23 @@ def test_entry_for_a_base_follows_its_overlay_only_if_that_is_renamed(directory)
             return memqos("plan-cgroups", root, f"--baseline={root}/baseline.json").code
 
     move("staging", "test")
+    assert check() == 1
+    write_baseline(".")
     assert check() == 0
-    move("test", "staging")
-    move(PROD, STAGING)
-    write_files({"staging/kustomization.yaml": patched, "prod/kustomization.yaml": plain})
+    move(PROD, "test/web.yaml")
+    write_files({"test/kustomization.yaml": patched, "prod/kustomization.yaml": plain})
     assert check() == 1
 
 
-def test_entry_follows_an_object_out_of_a_file_that_stays():
+def test_object_that_leaves_a_file_that_stays_is_reported_again():
     write_files({"a/all.yaml": f"{WRONG}\n---\n{deployment(name='db')}"})
     write_baseline(".")
     write_files({"a/all.yaml": deployment(name="db"), "b/web.yaml": WRONG})
 
-    assert reported("b") == reported(".") == set()
+    assert reported("b") == reported(".") == {"b/web.yaml"}
+    assert not suggests_a_move(".")
+    write_baseline("b")
+    assert reported(".") == set()
 
 
 @pytest.mark.parametrize("staging", [WRONG, RIGHT], ids=["still wrong", "fixed"])
@@ -240,17 +294,8 @@ def test_entry_of_a_moved_file_does_not_accept_a_namesake(staging):
     Path(STAGING).unlink()
     write_files({"staging/app.yaml": staging, PROD: WRONG})
 
-    assert (reported("staging"), reported("prod")) == (set(), {PROD})
-
-
-def test_moved_entry_takes_the_lower_severity_of_its_finding():
-    write_files({STAGING: deployment("512Ki")})
-    write_baseline(".")
-    Path(STAGING).unlink()
-    write_files({PROD: deployment("8Mi")})
-    write_baseline("prod")
-
-    assert (entries("file"), entries("severity")) == ([PROD], ["warning"])
+    assert reported("prod") == {PROD}
+    assert reported("staging") == ({"staging/app.yaml"} if staging == WRONG else set())
 
 
 @pytest.mark.usefixtures("_with_and_without_git")
@@ -297,6 +342,7 @@ def test_file_that_another_checkout_has_is_not_gone(reason, part):
 
     assert not Path(STAGING).exists()
     assert (entries("file"), reported(part)) == ([STAGING], {PROD})
+    assert not suggests_a_move(part)
 
 
 @pytest.mark.tools
@@ -333,6 +379,23 @@ def test_entry_of_a_temporary_file_accepts_the_next_one_but_not_the_repository(t
     first.rename(second)
 
     assert (reported(second), reported("prod")) == (set(), {PROD})
+    write_files({str(tmp_path / "3.yaml"): WRONG})
+    assert len(reported(second, tmp_path / "3.yaml")) == 1
+
+
+@pytest.mark.parametrize("is_checkout", [False, True])
+def test_entry_in_a_directory_that_is_gone_accepts_only_the_same_file_in_its_copy(
+    is_checkout, tmp_path
+):
+    first, second = tmp_path / "1", Path.cwd() if is_checkout else tmp_path / "2"
+    write_files({f"{first}/{STAGING}": WRONG, f"{first}/{PROD}": RIGHT})
+    write_baseline(first)
+    shutil.rmtree(first)
+
+    write_files({f"{second}/{STAGING}": WRONG, f"{second}/{PROD}": RIGHT})
+    assert reported(second) == set()
+    write_files({f"{second}/{STAGING}": RIGHT, f"{second}/{PROD}": WRONG})
+    assert [file.endswith(PROD) for file in reported(second)] == [True]
 
 
 @pytest.mark.parametrize("file", ["a\0b", "a" * 5000, ":(glob)*", "../" * 50, ".git/a"])
@@ -377,14 +440,6 @@ def test_entry_of_a_file_accepts_only_a_pipe_that_is_made_from_it():
         assert reported(*job(name), stdin=WRONG) == set()
     for name in ("prod", ""):
         assert reported(*job(name), stdin=WRONG) == {"-"}
-
-
-def test_check_of_a_pipe_without_a_name_does_not_search_the_repository(monkeypatch):
-    write_files({STAGING: WRONG})
-    write_baseline(".")
-    monkeypatch.delattr(PlanRun, "on_repository")
-
-    assert reported("-", stdin=WRONG) == {"-"}
 
 
 def test_entry_without_a_source_matches_anywhere_until_its_job_writes():
@@ -434,7 +489,7 @@ def test_job_that_cannot_tell_where_the_paths_start_refuses_to_remove_an_entry(t
     assert "--write-baseline" in result.err
 
 
-def test_home_directory_is_not_searched_for_a_moved_file(monkeypatch):
+def test_write_does_not_search_a_home_directory(monkeypatch):
     shutil.rmtree(".git")
     monkeypatch.setenv("HOME", str(Path.cwd()))
     write_files({STAGING: WRONG, PROD: deployment(name="db")})
@@ -442,4 +497,7 @@ def test_home_directory_is_not_searched_for_a_moved_file(monkeypatch):
     move(STAGING, "other/web.yaml")
     write_baseline("prod")
 
-    assert (entries("file"), reported("other")) == ([STAGING], set())
+    assert (entries("file"), reported("other")) == ([STAGING], {"other/web.yaml"})
+    assert suggests_a_move("other")
+    write_baseline("other")
+    assert reported("other") == set()

@@ -1,14 +1,13 @@
-"""Whatever a team does, a new mistake fails, and each accepted one that remains passes."""
+"""Whatever a team does, a new mistake fails, and an accepted one passes while its file stays."""
 
 import shutil
 import subprocess
-from enum import Enum, auto
 from itertools import count
 from pathlib import Path
 from random import Random
+from typing import NamedTuple
 
 import pytest
-from attrs import define
 
 from tests.support.repository.baselines import reported, write_baseline
 from tests.support.repository.repositories import deployment, write_files
@@ -18,52 +17,30 @@ NAMESAKE = "web"
 PIPED_JOBS = ("pipes/staging", "pipes/prod", "")
 
 
-class _Entry(Enum):
-    NONE = auto()
-    NEEDED = auto()
-    POSSIBLE = auto()  # The mistake was fixed, but its own job has not written since.
-
-
-@define
-class _Workload:
+class _Workload(NamedTuple):
     name: str
     is_wrong: bool
-    entry: _Entry = _Entry.NONE
 
     @property
     def text(self):
         return deployment("512m" if self.is_wrong else "512Mi", self.name)
 
-    @property
-    def has_changed(self):
-        return self.entry is not (_Entry.NEEDED if self.is_wrong else _Entry.NONE)
-
-    def edit(self):
-        self.is_wrong = not self.is_wrong
-        if self.entry is _Entry.NEEDED:
-            self.entry = _Entry.POSSIBLE
-
-    def accept(self):
-        self.entry = _Entry.NEEDED if self.is_wrong else _Entry.NONE
-
-    def check(self, *, is_reported):
-        if not self.is_wrong or self.entry is _Entry.NEEDED:
-            assert not is_reported
-        elif self.entry is _Entry.NONE:
-            assert is_reported
-
 
 class _Team:
-    """Changes a repository with one workload in each file, and knows what it has accepted."""
+    """Changes a repository with one workload in each file, and knows what it has accepted.
+
+    A place is a file or a piped job.
+    """
 
     def __init__(self, random):
         self.random, self.numbers = random, count()
         self.piped = {job: _Workload(NAMESAKE, random.random() < 0.5) for job in PIPED_JOBS}
         self.files = {}
-        self.has_moved_namesake = False
-        for folder in ("a", "b", "c"):
-            self.add(f"{folder}/web.yaml", NAMESAKE)
-            self.add(f"{folder}/app.yaml", f"app-{folder}")
+        self.accepted = set()  # the places that were wrong when a job last wrote for them
+        self.unchanged = set()  # those of them that have been wrong ever since
+        for folder in ("a", "b", "c", "d"):
+            self.put(f"{folder}/web.yaml", _Workload(NAMESAKE, random.random() < 0.5))
+            self.put(f"{folder}/app.yaml", _Workload(f"app-{folder}", random.random() < 0.5))
 
     @property
     def folders(self):
@@ -72,64 +49,78 @@ class _Team:
     def below(self, part):
         return [file for file in self.files if part in (".", file) or file.startswith(f"{part}/")]
 
-    def add(self, file, name):
-        self.files[file] = _Workload(name, self.random.random() < 0.6)
-        write_files({file: self.files[file].text})
+    def put(self, file, workload):
+        self.files[file] = workload
+        write_files({file: workload.text})
+
+    def remove(self, file):
+        Path(file).unlink()
+        return self.files.pop(file)
 
     def edit(self):
         file = self.random.choice(list(self.files))
-        # If one namesake moves and one changes, nothing shows which of them is the accepted one.
-        if self.has_moved_namesake and self.files[file].name == NAMESAKE:
-            self.write(".")
-        self.files[file].edit()
-        write_files({file: self.files[file].text})
+        name, was_wrong = self.files[file]
+        self.put(file, _Workload(name, not was_wrong))
+        self.unchanged.discard(file)
 
     def move_file(self):
         old = self.random.choice(list(self.files))
         number, folders = next(self.numbers), self.folders
         if self.files[old].name == NAMESAKE:  # A folder has only one object of a name.
             folders = [old.partition("/")[0], f"folder-{number}"]
-        self.move({old: f"{self.random.choice(folders)}/{number}.yaml"})
+        self.put(f"{self.random.choice(folders)}/{number}.yaml", self.remove(old))
 
     def rename_folder(self):
         old, new = self.random.choice(self.folders), f"folder-{next(self.numbers)}"
-        self.move({file: new + file.removeprefix(old) for file in self.below(old)})
+        for file in self.below(old):
+            self.put(new + file.removeprefix(old), self.remove(file))
         shutil.rmtree(old)
 
-    def move(self, names):
-        # The same holds if the change comes first.
-        if any(item.name == NAMESAKE and item.has_changed for item in self.files.values()):
-            self.write(".")
-        for old, new in names.items():
-            Path(old).unlink()
-            self.files[new] = self.files.pop(old)
-            write_files({new: self.files[new].text})
-        self.has_moved_namesake |= any(self.files[new].name == NAMESAKE for new in names.values())
+    def delete_folder(self):
+        if len(self.folders) > 1:
+            folder = self.random.choice(self.folders)
+            for file in self.below(folder):
+                self.remove(file)
+            shutil.rmtree(folder)
 
     def write(self, part=None):
         part = part or self.random.choice([".", *self.folders, *self.folders, *self.files])
         write_baseline(part)
-        if part == ".":
-            self.has_moved_namesake = False
         for file in self.below(part):
-            self.files[file].accept()
+            self.accept(file, self.files[file])
 
     def edit_piped(self):
-        self.piped[self.random.choice(PIPED_JOBS)].edit()
+        job = self.random.choice(PIPED_JOBS)
+        self.piped[job] = _Workload(NAMESAKE, not self.piped[job].is_wrong)
+        self.unchanged.discard(job)
 
     def write_piped(self):
         job = self.random.choice(PIPED_JOBS)
         write_baseline("-", f"--source-dir={job}", stdin=self.piped[job].text)
-        self.piped[job].accept()
+        self.accept(job, self.piped[job])
+
+    def accept(self, place, workload):
+        if workload.is_wrong:
+            self.accepted.add(place)
+            self.unchanged.add(place)
+        else:
+            self.accepted.discard(place)
 
     def check(self):
         for part in (".", self.random.choice(self.folders), self.random.choice(list(self.files))):
             files = reported(part)
             for file in self.below(part):
-                self.files[file].check(is_reported=file in files)
+                self.check_place(file, self.files[file], is_reported=file in files)
         job = self.random.choice(PIPED_JOBS)
         files = reported("-", f"--source-dir={job}", stdin=self.piped[job].text)
-        self.piped[job].check(is_reported=bool(files))
+        self.check_place(job, self.piped[job], is_reported=bool(files))
+
+    def check_place(self, place, workload, *, is_reported):
+        """Allow either result for a mistake that came back, whose entry another job can remove."""
+        if not workload.is_wrong or place in self.unchanged:
+            assert not is_reported, place
+        elif place not in self.accepted:
+            assert is_reported, place
 
 
 @pytest.mark.sweep(keep=1)
@@ -143,8 +134,8 @@ def test_baseline_accepts_exactly_what_was_accepted(seed):
     random = Random(seed)
     team = _Team(random)
     team.write()
-    steps = [team.edit, team.write, team.move_file] * 2
-    steps += [team.rename_folder, team.edit_piped, team.write_piped]
+    steps = [team.edit] * 4 + [team.move_file, team.rename_folder, team.delete_folder]
+    steps += [team.write, team.edit_piped, team.write_piped]
 
     for step in random.choices(steps, k=16):
         print(step.__name__, team.files)  # noqa: T201 - pytest shows it after a failure

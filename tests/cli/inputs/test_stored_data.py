@@ -1,6 +1,7 @@
 """Files that earlier versions of memqos wrote still open whole. See tests/data/README.md."""
 
 import json
+import shutil
 from pathlib import Path
 
 import pytest
@@ -76,6 +77,25 @@ def test_baseline_without_causes_accepts_what_was_not_checked(monkeypatch):
 
     assert memqos(*plan).code == 3
     assert (result.code, result.json["suppressed"]) == (0, 2)
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+@pytest.mark.parametrize(
+    "commit", ["1b0cc8c92", "6c0e1839e", "e620f510c", "3cbe34f5d", "724fd3052"]
+)
+def test_baseline_of_a_repository_serves_a_folder_a_file_and_a_pipe(commit, work_tree):
+    shutil.copytree(STORED / "deployed", work_tree, dirs_exist_ok=True)
+    baseline = STORED / commit / "deployed-baseline.json"
+
+    def check(*arguments):
+        options = ("--baseline", baseline, "-o", "json")
+        result = memqos("plan-cgroups", *arguments, *options, stdin=Path("mailer/mailer.yaml"))
+        return result.code, result.json["suppressed"]
+
+    assert check(".") == (0, 2)
+    assert check("apps") == check("apps/ledger.yaml") == (0, 1)
+    assert (check("-", "--source-dir=mailer"), check("-")) == ((0, 1), (1, 0))
 
 
 @pytest.mark.parametrize("commit", ["c8fa485ee", "c70cb19c5"])

@@ -27,3 +27,11 @@ def reported(*arguments: str | Path, stdin: str = "") -> set[str]:
     errors = [item for item in result.json["findings"] if item["severity"] == "error"]
     assert result.code == (1 if errors else 0), result.out + result.err
     return {item["location"]["file"] for item in errors}
+
+
+def suggests_a_move(*arguments: str | Path) -> bool:
+    """Return whether the screen says, and only once, that an accepted finding may have moved."""
+    result = memqos("plan-cgroups", *arguments, "--baseline=baseline.json")
+    count = (result.out + result.err).count("may have moved")
+    assert count <= 1, result.out + result.err
+    return count == 1

@@ -1,6 +1,6 @@
-"""An entry of a baseline goes or moves only if a run has looked at its place.
+"""An entry of a baseline goes only if a run has looked at its place.
 
-These are the rules of checked_part, kept_entries and moved_entries.
+These are the rules of checked_part and kept_entries.
 """
 
 import pytest
@@ -14,7 +14,6 @@ from memqos.reporting.rules.memory_qos import LIMIT_TOO_SMALL
 from memqos.repository.files.errors import Cause, RenderError
 from memqos.repository.review.checked_part import Absence, CheckedPart, Run
 from memqos.repository.review.kept_entries import sort_entries, still_needed
-from memqos.repository.review.moved_entries import moved_entries
 from memqos.repository.search.inventory import SkipReason
 from tests.support.repository.states import Repository, workload
 
@@ -43,6 +42,7 @@ def run_on(repository, *files_with_mistake, missing=None):
         job=Pipe(),
         missing_files=missing or {},
         is_sparse=False,
+        has_exclusions=False,
         has_files=True,
     )
     return Run(part, Report(findings=map(mistake_in, files_with_mistake)))
@@ -93,27 +93,9 @@ def test_run_on_the_whole_repository_decides_about_a_doubtful_entry(is_still_wro
     run = run_on(Repository("apps"))
     whole = run_on(Repository(), *[entry.file] * is_still_wrong)
 
-    needed = still_needed({entry}, baseline_of([entry]), run, whole)
+    needed = still_needed({entry}, run, whole)
 
     assert needed == ({entry} if is_still_wrong else set())
-
-
-@pytest.mark.parametrize(
-    ("absence", "new_files", "destination"),
-    [
-        (Absence.GONE, ["new/web.yaml"], "new/web.yaml"),
-        (Absence.ELSEWHERE, ["new/web.yaml"], None),
-        (Absence.GONE, ["a/web.yaml", "b/web.yaml"], None),
-        (Absence.GONE, ["apps/renamed.yaml", "b/web.yaml"], "apps/renamed.yaml"),
-    ],
-)
-def test_entry_follows_its_deleted_file_to_one_nearest_place(absence, new_files, destination):
-    entry = entry_in("apps/web.yaml")
-    run = run_on(Repository(), *new_files, missing={entry.file: absence})
-
-    moved = moved_entries([entry], baseline_of([entry]), run, run)
-
-    assert moved == ({entry: entry_in(destination)} if destination else {})
 
 
 def test_job_that_pipes_its_manifests_covers_only_its_own_entries():

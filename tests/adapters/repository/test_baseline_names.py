@@ -1,0 +1,111 @@
+"""An entry accepts one object under the names of different runs, and no other in its file."""
+
+import pytest
+
+from tests.support.repository.baselines import entries, reported, write_baseline
+from tests.support.repository.gitops import (
+    SHOP,
+    chart_at,
+    flux_folder,
+    helm_release,
+    limit,
+    to_yaml,
+)
+from tests.support.repository.repositories import deployment, write_files
+
+
+pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]
+
+FILE, VALUES = "apps/web.yaml", "charts/shop/values.yaml"
+WEB = SHOP["templates/web.yaml"]
+WORKER = WEB.replace(".Release.Name }}", ".Release.Name }}-worker").replace(".web.", ".worker.")
+
+
+def workload(namespace, size):
+    return deployment(size).replace("{name: web}", f"{{name: web, namespace: {namespace}}}")
+
+
+def release(namespace, size):
+    body = helm_release(values=limit(size) if size else {})
+    body["metadata"]["namespace"] = namespace
+    return to_yaml(body)
+
+
+def write_environments(define, **sizes):
+    write_files({FILE: "---\n".join(define(name, size) for name, size in sizes.items())})
+
+
+def sizes(web, worker):
+    return limit(web) | {"worker": limit(worker)["web"]}
+
+
+@pytest.mark.parametrize("is_built", [False, True], ids=["plain", "kustomization"])
+@pytest.mark.parametrize("define", [workload, release])
+def test_entry_does_not_pass_to_another_namespace_in_its_file(define, is_built):
+    write_files(chart_at("charts/shop"))
+    if is_built:
+        write_files({"apps/kustomization.yaml": "resources: [web.yaml]"})
+    write_environments(define, staging="512m", prod="1Gi")
+    write_baseline(".")
+
+    for corrected in ("1Gi", None):
+        write_environments(define, staging=corrected, prod="512m")
+        assert reported(".") == reported("apps") == {FILE}
+    write_environments(define, prod="512m")
+    assert reported(".") == {FILE}
+
+
+def test_entry_for_the_patch_of_one_deployer_does_not_pass_to_another_in_its_file():
+    def deployer(namespace, size):
+        patches = [{"target": {"kind": "Deployment"}, "patch": deployment(size)}]
+        return to_yaml(flux_folder("base", namespace, targetNamespace=namespace, patches=patches))
+
+    write_files({"base/web.yaml": deployment()})
+    write_environments(deployer, staging="512m", prod="1Gi")
+    write_baseline(".")
+    write_environments(deployer, staging="1Gi", prod="512m")
+
+    assert reported(".") == {FILE}
+
+
+def test_folder_removes_a_fixed_entry_although_its_namesake_has_the_mistake():
+    write_environments(workload, staging="512m", prod="1Gi")
+    write_baseline("apps")
+    write_environments(workload, staging="1Gi", prod="512m")
+    write_baseline("apps")
+
+    assert entries("pod") == ["Deployment/prod/web"]
+
+
+@pytest.mark.parametrize("writer", [".", "apps"])
+def test_entry_serves_every_run_if_a_deployer_replaces_the_stated_namespace(writer):
+    write_files({"cluster/apps.yaml": to_yaml(flux_folder("apps", targetNamespace="prod"))})
+    write_environments(workload, staging="512m")
+    write_baseline(writer)
+
+    for part in (["."], ["apps"], [FILE], [".", "--exclude=cluster"]):
+        assert reported(*part) == set()
+
+
+@pytest.mark.parametrize("is_released", [False, True])
+def test_entry_of_a_chart_does_not_pass_to_another_workload_with_the_same_values(is_released):
+    write_files(chart_at("charts/shop", SHOP | {"templates/worker.yaml": WORKER}))
+    write_files({VALUES: to_yaml(sizes("512m", "1Gi"))})
+    write_baseline(".")
+    if is_released:
+        write_files({FILE: to_yaml(helm_release())})
+
+    assert reported(".") == set()
+    write_files({VALUES: to_yaml(sizes("1Gi", "512m"))})
+    assert reported(".") == {VALUES}
+
+
+def test_entry_for_a_block_of_values_accepts_only_the_pod_that_gets_it():
+    write_files({FILE: to_yaml(helm_release(values=sizes("512m", "1Gi")))})
+    write_baseline(".")
+    files = SHOP | {"templates/worker.yaml": WORKER, "values.yaml": to_yaml(sizes("1Gi", "1Gi"))}
+    write_files(chart_at("charts/shop", files))
+
+    assert reported(".") == set()
+    write_files({FILE: to_yaml(helm_release(values=sizes("1Gi", "512m")))})
+    assert reported(".") == {FILE}
