@@ -18,12 +18,13 @@ from memqos.reporting.baseline import (
     entry_for,
 )
 from memqos.reporting.findings import expand_findings
+from memqos.reporting.rules.memory_qos import CODES_FOR_PODS
 from memqos.repository.review.checked_part import Run
 from memqos.repository.review.entry_names import EntryNames
 
 
 def sort_entries(
-    baseline: Baseline, run: Run, unchecked_codes: Collection[str]
+    baseline: Baseline, run: Run, unchecked_codes: Collection[str], *, has_pods: bool
 ) -> tuple[set[BaselineEntry], set[BaselineEntry]]:
     """Return the entries that a run has not checked, and those that it seems to make needless."""
     findings = expand_findings(run.report.findings)
@@ -33,11 +34,13 @@ def sort_entries(
         if entry._replace(severity="") in renewed:
             continue
         is_checked = run.part.covers(entry) or run.part.may_have_piped(entry)
+        if not entry.pod and entry.code in CODES_FOR_PODS and not has_pods:
+            is_checked = False  # The run has kubelet's settings, but only pods show the finding.
         if entry.path or entry.code in unchecked_codes or not is_checked:
             unchecked.add(entry)
         elif not entry.pod and entry.file in run.part.missing_files:
             continue  # The kubelet configuration was renamed, and this run has the new one.
-        elif entry.file:  # Any other came from a pipe, which no folder affects.
+        elif entry.file or not entry.pod:  # Any other came from a pipe, which no folder affects.
             doubtful.add(entry)
     return unchecked, doubtful
 

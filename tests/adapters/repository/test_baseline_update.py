@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import subprocess
 from contextlib import chdir
 from pathlib import Path
 
@@ -298,6 +299,41 @@ def test_run_without_the_kubelet_configuration_or_fail_on_keeps_their_entries():
     assert write(".") == write(".", config) == write(config, "--allow-empty") == everything
     write_files({"../kubelet.yaml": PROTECTION.replace("TieredReservation", "None")})
     assert write(".", config) == []
+
+
+def test_writes_from_parts_keep_what_a_run_with_an_ignored_folder_needs():
+    subprocess.run(["git", "init", "-q"], check=True)
+    write_files({"apps/web.yaml": REQUEST, "policy/limits.yaml": limit_range("256Mi")})
+    write_files({"generated/db.yaml": deployment("512m", "db"), ".gitignore": "generated/"})
+    write_files({"kubelet.yaml": PROTECTION})
+    options = ("--kubelet-config=kubelet.yaml", "--fail-on=info")
+    everything = write(".", "generated", *options)
+    shutil.move("generated", "..")
+
+    assert "protection-node-wide" in {entry["code"] for entry in everything}
+    assert write("apps", *options) == write("--allow-empty", *options) == everything
+    shutil.move("../generated", ".")
+    assert check(".", "generated", *options).code == 0
+
+
+def test_kubelet_configuration_alone_keeps_the_entries_of_a_preview_for_piped_pods():
+    write_files({"old.yaml": PROTECTION.replace("TieredReservation", "None")})
+    write_files({"new.yaml": PROTECTION})
+    preview = ("--kubelet-config=old.yaml", "--diff=new.yaml")
+    everything = write("-", *preview, stdin=REQUEST)
+
+    assert "protection-delayed" in {entry["code"] for entry in everything}
+    assert write(*preview, "--allow-empty") == everything
+
+
+def test_folder_keeps_an_entry_about_the_node_that_the_pods_of_another_cause():
+    write_files({"large/web.yaml": REQUEST, "small/db.yaml": deployment(name="db")})
+    options = ("--memory-reservation-policy=TieredReservation", "--capacity=2Gi", "--replicas")
+    write_files({"large/api.yaml": deployment("1Gi", "api")})
+    everything = write(".", *options)
+
+    assert "protection-exceeds-allocatable" in {entry["code"] for entry in everything}
+    assert write("small", *options) == everything
 
 
 def test_kubelet_configuration_keeps_its_entries_while_its_file_exists():

@@ -83,8 +83,8 @@ def test_entries_are_renewed_unchecked_or_doubtful():
         run_on(Repository("apps"), renewed.file),
     )
 
-    assert sort_entries(baseline, run, ()) == ({outside}, {fixed})
-    assert sort_entries(baseline, run, [fixed.code]) == ({outside, fixed}, set())
+    assert sort_entries(baseline, run, (), has_pods=True) == ({outside}, {fixed})
+    assert sort_entries(baseline, run, [fixed.code], has_pods=True) == ({outside, fixed}, set())
 
 
 @pytest.mark.parametrize("is_still_wrong", [False, True])
