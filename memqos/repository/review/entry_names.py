@@ -18,6 +18,7 @@ from attrs import frozen
 
 from memqos.base.subjects import Subject
 from memqos.reporting.baseline import BaselineEntry
+from memqos.reporting.rules.manifests import INVALID_WORKLOAD
 from memqos.repository.files.paths import is_below
 from memqos.repository.review.checked_part import Absence, CheckedPart, subjects_in
 
@@ -56,7 +57,17 @@ class EntryNames:
         may_be_replaced = old.name == new.name or old.namespace == _UNSTATED_NAMESPACE
         return may_be_replaced and not self._is_final_namespace(new.namespace, file)
 
-    def is_earlier_copy(self, entry: BaselineEntry, current: BaselineEntry) -> bool:
+    def is_other_path(self, entry: BaselineEntry, current: BaselineEntry) -> bool:
+        """Return whether two entries in different files are for one mistake that has not moved."""
+        return self._is_earlier_copy(entry, current) or self._is_part_of_same_mistake(
+            entry, current
+        )
+
+    def is_gone(self, entry: BaselineEntry) -> bool:
+        """Return whether the file of an entry was deleted or renamed."""
+        return self.part.missing_files.get(entry.file) not in (None, Absence.ELSEWHERE)
+
+    def _is_earlier_copy(self, entry: BaselineEntry, current: BaselineEntry) -> bool:
         """Return whether the file of `current` had another path in the run that wrote an entry.
 
         That is so for a temporary file or directory, and for a checkout on another machine.
@@ -70,9 +81,18 @@ class EntryNames:
                 return entry.file.endswith(file.removeprefix(directory))
         return file in inputs or posixpath.basename(entry.file) == posixpath.basename(file)
 
-    def is_gone(self, entry: BaselineEntry) -> bool:
-        """Return whether the file of an entry was deleted or renamed."""
-        return self.part.missing_files.get(entry.file) not in (None, Absence.ELSEWHERE)
+    def _is_part_of_same_mistake(self, entry: BaselineEntry, current: BaselineEntry) -> bool:
+        """Return whether two files of one chart or kustomization make an object invalid together.
+
+        If a base has the request and a patch the limit, memqos chooses one, and older baselines
+        have the other. A file outside the named paths can also serve an overlay that is not seen.
+        """
+        if entry.code != INVALID_WORKLOAD.code or entry.pod != current.pod:
+            return False
+        old, new = self.part.real_path(entry.file), self.part.real_path(current.file)
+        sources = [item for item in self._sources.get(_object(entry.pod), ()) if old in item.files]
+        is_exclusive = bool(sources) and all(new in source.files for source in sources)
+        return is_exclusive and is_below(old, self.part.named)
 
     def _has_better_match(self, old: Subject, new: Subject, file: str) -> bool:
         """Return whether the scan has the object of an entry, and that is not `new`."""

@@ -1,5 +1,7 @@
 """An entry accepts one object under the names of different runs, and no other in its file."""
 
+from pathlib import Path
+
 import pytest
 
 from tests.support.repository.baselines import entries, reported, write_baseline
@@ -109,3 +111,17 @@ def test_entry_for_a_block_of_values_accepts_only_the_pod_that_gets_it():
     assert reported(".") == set()
     write_files({FILE: to_yaml(helm_release(values=sizes("1Gi", "512m")))})
     assert reported(".") == {FILE}
+
+
+def test_entry_accepts_either_file_of_an_invalid_workload_unless_another_overlay_has_it():
+    request = deployment("1Gi").replace("limits", "requests")
+    patched = "resources: [../base]\npatches: [{path: web.yaml}]"
+    write_files({"base/kustomization.yaml": "resources: [web.yaml]", "base/web.yaml": request})
+    write_files({"prod/kustomization.yaml": patched, "prod/web.yaml": deployment("512Mi")})
+    write_baseline(".")
+    assert (entries("code"), entries("file")) == (["invalid-workload"], ["prod/web.yaml"])
+    write_files({"baseline.json": Path("baseline.json").read_text().replace("prod/", "base/")})
+
+    assert reported(".") == set()
+    write_files({"staging/kustomization.yaml": "resources: [../base]"})
+    assert reported(".") == reported("prod") == {"prod/web.yaml"}
