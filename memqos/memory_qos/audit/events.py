@@ -19,6 +19,7 @@ from memqos.cgroup.values import parse_flat, parse_size
 from memqos.errors import InputError
 from memqos.formats.timestamps import format_timestamp
 from memqos.memory_qos.hierarchy import identify
+from memqos.memory_qos.livelock import unreclaimable_bytes
 from memqos.memory_qos.model import KUBEPODS
 from memqos.reporting.serialize import pick
 
@@ -85,6 +86,7 @@ class CounterSample(NamedTuple):
         usage: ``memory.current`` in bytes.
         stat: ``memory.stat``; sizes are bytes.
         swap_max: ``memory.swap.max`` in bytes, or 0 if the node has no swap.
+        high: ``memory.high`` in bytes.
         limit: ``memory.max`` in bytes.
     """
 
@@ -95,6 +97,7 @@ class CounterSample(NamedTuple):
     usage: int | None = None
     stat: Mapping[str, int] | None = None
     swap_max: int | None = None
+    high: int | None = None
     limit: int | None = None
 
 
@@ -120,7 +123,9 @@ class EventDelta:
         pressure: The final memory.pressure.
         usage: The final usage in bytes.
         usage_change: The change in usage, in bytes.
-        reclaimable: The final reclaimable page cache in bytes. None if the cgroup can also swap.
+        unreclaimable: The final `unreclaimable_bytes`.
+        may_swap: Whether the cgroup may also be able to swap.
+        high: The final memory.high in bytes.
         limit: The final memory.max in bytes.
         window: The times of the two readings.
     """
@@ -133,9 +138,18 @@ class EventDelta:
     pressure: Pressure | None = None
     usage: int | None = None
     usage_change: int | None = None
-    reclaimable: int | None = None
+    unreclaimable: int | None = None
+    may_swap: bool = True
+    high: int | None = None
     limit: int | None = None
     window: Window | None = None
+
+    @property
+    def reclaimable(self) -> int | None:
+        """The final bytes that the kernel can free. None if the cgroup can also swap."""
+        if self.may_swap or self.usage is None or self.unreclaimable is None:
+            return None
+        return self.usage - self.unreclaimable
 
     @property
     def stall_seconds(self) -> float | None:
@@ -197,11 +211,13 @@ def join_crun_deltas(deltas: Mapping[str, EventDelta]) -> Mapping[str, EventDelt
     for path, scope in deltas.items():
         if child_path := crun_child(path, deltas):
             child = joined.pop(child_path)
-            limit = min((item.limit for item in (scope, child) if item.limit), default=None)
-            # crun turns off swap only in the child, so the scope can seem able to swap.
-            reclaimable = child.reclaimable if scope.reclaimable is None else scope.reclaimable
             joined[path] = evolve(
-                scope, local=_joined_events(scope, child), limit=limit, reclaimable=reclaimable
+                scope,
+                local=_joined_events(scope, child),
+                # crun turns off swap only in the child, so the scope can seem able to swap.
+                may_swap=scope.may_swap and child.may_swap,
+                high=min(filter(None, (scope.high, child.high)), default=None),
+                limit=min(filter(None, (scope.limit, child.limit)), default=None),
             )
             duplicates = min((item.local or {}).get("high", 0) for item in (scope, child))
             _subtract_high_events(joined, path, duplicates)
@@ -264,6 +280,7 @@ def _parse_sample(cgroup: CgroupFiles, tree: CgroupTree) -> CounterSample:
         usage=cgroup.value("memory.current", parse_size),
         stat=cgroup.value("memory.stat", parse_flat),
         swap_max=0 if tree.swap_bytes == 0 else cgroup.value("memory.swap.max", parse_size),
+        high=cgroup.value("memory.high", parse_size),
         limit=cgroup.value("memory.max", parse_size),
     )
 
@@ -300,17 +317,12 @@ def event_delta(
         pressure=after.pressure,
         usage=after.usage,
         usage_change=usage_change,
-        reclaimable=_reclaimable(after),
+        unreclaimable=unreclaimable_bytes(after.usage, after.stat),
+        may_swap=after.swap_max != 0,
+        high=after.high,
         limit=after.limit,
         window=window,
     )
-
-
-def _reclaimable(reading: CounterSample) -> int | None:
-    """Return the page cache in bytes, without tmpfs, or None if unknown or the cgroup may swap."""
-    if reading.swap_max != 0 or reading.stat is None or "file" not in reading.stat:
-        return None
-    return reading.stat["file"] - reading.stat.get("shmem", 0)  # tmpfs needs swap to be reclaimed.
 
 
 def _is_reset(before: CounterSample, after: CounterSample) -> bool:

@@ -1,6 +1,7 @@
 """Tests that a container's scope and the child in which crun runs it count as one container."""
 
 import pytest
+from attrs import evolve
 
 from memqos.cgroup.paths import MOUNT, container_scope
 from memqos.memory_qos.audit.event_checks import event_findings
@@ -117,7 +118,8 @@ def test_reclaim_below_memory_low_counts_once() -> None:
 
 
 def test_page_cache_is_known_if_only_the_child_cannot_swap() -> None:
-    scope, child = EventDelta(CgroupState.SAME), EventDelta(CgroupState.SAME, reclaimable=MIB)
+    scope = EventDelta(CgroupState.SAME, usage=3 * MIB, unreclaimable=2 * MIB)
+    child = evolve(scope, may_swap=False)
 
     assert join_crun_deltas({SCOPE: scope, CHILD: child})[SCOPE].reclaimable == MIB
 

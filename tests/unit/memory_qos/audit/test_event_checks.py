@@ -58,6 +58,35 @@ def test_severity_of_throttling_follows_the_stall(
     assert severities(stall, window, avg10, high=1) == expected
 
 
+@pytest.mark.parametrize(
+    ("waited", "cache", "high", "expected"),
+    [
+        (97, 0, 99, THROTTLED | {"livelock-suspected": "error"}),
+        (10.01, 0, 99, THROTTLED | {"livelock-suspected": "error"}),
+        (10, 0, 99, {"throttled": "info"}),
+        (97, 1, 99, {"throttled": "info"}),  # Reclaim can bring it down to memory.high.
+        (97, 0, None, {"throttled": "info"}),
+    ],
+)
+def test_one_waiting_task_counts_only_if_reclaim_cannot_reach_memory_high(
+    waited: float, cache: int, high: int | None, expected: dict[str, str]
+) -> None:
+    line = "avg10=0.00 avg60=0.00 avg300=0.00 total={}\n"
+    sample = CounterSample(
+        events={"high": 1},
+        pressure=parse_pressure(f"some {line.format(round(waited * 1e6))}full {line.format(9)}"),
+        usage=100 * MIB,
+        stat={"file": cache * MIB, "active_file": 0, "inactive_file": cache * MIB},
+        high=high and high * MIB,
+    )
+    delta = event_delta(None, sample, Window(0, 100))
+
+    findings = expand_findings(tuple(event_findings({"/app.service": delta})))
+
+    assert {item.code: item.severity for item in findings} == expected
+    assert delta.stall_seconds == 9e-6
+
+
 @pytest.mark.parametrize("event", ["max", "oom", "oom_kill"])
 def test_cgroup_that_reaches_its_limit_is_not_in_a_livelock(event: str) -> None:
     found = severities(50, 100, high=1, **{event: 1})
@@ -281,7 +310,8 @@ def test_advice_on_throttling_changes_the_setting_behind_memory_high(
 def test_reclaimable_memory_has_a_size_from_1_percent_of_the_usage(
     cache: int | None, sizes: list[str]
 ) -> None:
-    delta = evolve(change(2, high=1), reclaimable=cache, usage=100 * MIB)
+    rest = cache and 100 * MIB - cache
+    delta = evolve(change(2, high=1), usage=100 * MIB, unreclaimable=rest, may_swap=False)
 
     (finding,) = event_findings({"/a": delta})
 

@@ -23,7 +23,7 @@ def test_stall_may_exceed_the_window_by_a_minute(seconds: int, percent: int | No
 def test_tmpfs_is_not_reclaimable_without_swap(
     stat: dict[str, int], swap_max: int | None, reclaimable: int | None
 ) -> None:
-    sample = CounterSample(stat=stat, swap_max=swap_max)
+    sample = CounterSample(usage=1000, stat=stat, swap_max=swap_max)
 
     assert event_delta(None, sample).reclaimable == reclaimable
 
