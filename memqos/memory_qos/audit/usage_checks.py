@@ -27,8 +27,8 @@ from memqos.memory_qos.audit.reserved_limits import with_enforced_reservation
 from memqos.memory_qos.audit.throttling_checks import kubelet_never_throttles, throttling_findings
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.reached_limit import ReachedLimit
-from memqos.memory_qos.sizing import double_limit
-from memqos.reporting.advice import Advice, only_if
+from memqos.memory_qos.sizing import double_limit, unless_streaming
+from memqos.reporting.advice import Advice
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import Severity
 
@@ -190,15 +190,13 @@ def _describe_stall(stall: Finding, at_limit: _StallAtLimit | None, node: Audite
     summary = f"a cgroup {predicate}"
     if at_limit is None:
         return evolve(stall, summary=summary, predicate=predicate)
-    exception = "A container that reads or writes each file only once needs no change."
     return evolve(
         stall,
         summary=summary,
         predicate=predicate,
         message=f"{stall.message} The cgroup is at {_describe_bound(at_limit)}.",
         evidence={**stall.evidence, "limit_bytes": at_limit.limit},
-        # This reads "If it rereads its files, raise ...".
-        advice=only_if(f"{exception} If it rereads its files", at_limit.advice),
+        advice=unless_streaming(at_limit.advice),
     )
 
 

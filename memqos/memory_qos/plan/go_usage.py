@@ -20,7 +20,7 @@ from memqos.memory_qos.plan.usage_findings import Measured
 from memqos.memory_qos.plan.values import plan_files
 from memqos.reporting.advice import Advice, with_remark
 from memqos.reporting.findings import Finding
-from memqos.reporting.rules.memory_qos import GO_LIMIT_ABOVE_HIGH, USAGE_RULES
+from memqos.reporting.rules.memory_qos import GO_LIMIT_ABOVE_HIGH, LIMIT_RULES
 
 
 #: The path of a pod or of a workload, and the name of a container. None stands for the whole pod.
@@ -71,7 +71,7 @@ def settle_go_limits(
 
 
 def _raises_limit(finding: Finding) -> bool:
-    return finding.rule in USAGE_RULES and intended_edit(finding.advice) is not None
+    return finding.rule in LIMIT_RULES and intended_edit(finding.advice) is not None
 
 
 def _containers_of_fix(pod: Pod, container: str | None, raised: set[_Key]) -> set[_Key]:

@@ -1,0 +1,129 @@
+"""Find the containers that are stalled now, in one reading of kubelet's Summary API.
+
+One reading says little about a container's headroom, and healthy page cache fills any bound. So
+under the settings that are in effect, a reading matters only if the container waits for memory,
+or holds more above memory.high than the kernel has reclaimed.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from attrs import evolve
+
+from memqos.base.quantity import MIB, format_bytes
+from memqos.manifests.pod import workload_object
+from memqos.memory_qos.livelock import PRESSURE_LIVELOCK, stuck_percent
+from memqos.memory_qos.model import Plan
+from memqos.memory_qos.plan.swap_checks import HARMLESS_OVERAGE
+from memqos.memory_qos.plan.throttled import Target, throttling_targets
+from memqos.memory_qos.plan.usage import NO_WAITING, NodeUsage, Usage, Waiting
+from memqos.memory_qos.plan.usage_checks import HighestLimits, preview_usage
+from memqos.memory_qos.plan.workload_peaks import WorkloadPeaks
+from memqos.memory_qos.reached_limit import ReachedLimit
+from memqos.memory_qos.sizing import double_limit, unless_streaming
+from memqos.memory_qos.usage_table import HEADROOM
+from memqos.reporting.advice import fix
+from memqos.reporting.findings import Finding
+from memqos.reporting.report import Report
+from memqos.reporting.rules import memory_qos as rules
+
+
+_HIGH_IS_CALCULATED: Final = (
+    "memqos calculates memory.high from the node's settings, and an older container can have "
+    "another."
+)
+
+
+def check_stalls(
+    plan: Plan, usage: NodeUsage, peaks: WorkloadPeaks | None, limits: HighestLimits
+) -> Plan:
+    """Check a reading and any peaks under the plan that is in effect; see `preview_usage`."""
+    above_high, warnings = {}, []
+    for target in throttling_targets(plan):
+        reading = usage.readings.get(target.key)
+        if reading is None:
+            continue
+        waiting = usage.waiting.get(target.key, NO_WAITING)
+        unreclaimed = _unreclaimed_bytes(target, reading)
+        stuck = stuck_percent(waiting.avg10, unreclaimed, target.high)
+        if stuck > PRESSURE_LIVELOCK:
+            above_high[target.key] = reading.as_stuck(unreclaimed, stuck)
+        elif target.high and reading.anon_bytes > target.high:
+            above_high[target.key] = reading
+        elif min(waiting) > PRESSURE_LIVELOCK:
+            if target.container:  # The pressure of a pod only repeats that of its containers.
+                warnings.append(_pressure_finding(plan, target, reading, waiting, limits))
+        elif target.high and unreclaimed > target.high and not usage.measures_pressure:
+            above_high[target.key] = reading
+
+    if above_high or peaks:
+        stalled = evolve(usage, readings=above_high)
+        checked = preview_usage(plan, stalled, peaks=peaks, current=plan, limits=limits)
+        # Without peaks, a table or a factor would be for only those few containers.
+        plan = checked if peaks else plan
+        findings = map(_with_caveat, checked.report.findings)
+        plan = evolve(plan, report=evolve(plan.report, findings=findings))
+    return evolve(plan, report=plan.report + Report(findings=warnings))
+
+
+def _unreclaimed_bytes(target: Target, reading: Usage) -> int:
+    """Return the working set if it has stayed clearly above memory.high, or else the heap."""
+    # Page cache can fill the limit only if the container started before throttling was turned on.
+    # Real stalls were 1.1 to 2Mi below their limit, and page cache was within 0.5Mi of it.
+    fills_limit = target.limit is not None and reading.total_bytes + MIB >= target.limit
+    if target.high is None or fills_limit:
+        return reading.anon_bytes
+    is_clearly_above = reading.working_set_bytes > target.high * (1 + HARMLESS_OVERAGE)
+    return reading.working_set_bytes if is_clearly_above else reading.anon_bytes
+
+
+def _with_caveat(finding: Finding) -> Finding:
+    if finding.rule in rules.LIMIT_RULES and not finding.is_from_peak:
+        return evolve(finding, message=f"{finding.message} {_HIGH_IS_CALCULATED}")
+    return finding
+
+
+def _pressure_finding(
+    plan: Plan, target: Target, reading: Usage, waiting: Waiting, limits: HighestLimits
+) -> Finding:
+    """Report a container that has waited. The averages outlast a stall, so it may be over."""
+    finding = Finding(
+        rule=rules.PRESSURE,
+        pod=target.pod.path,
+        container=target.cgroup.container,
+        summary="a container has waited for memory",
+        predicate="has waited for memory",
+        message=f"In pod {target.pod.name}, the container has waited for memory for "
+        f"{waiting.avg60:.0f}% of the last minute.",
+        advice=fix(
+            f"If it keeps waiting, run 'memqos doctor' on node {plan.node.name}. The node may be "
+            "low on memory, or the container may have the memory.high of earlier settings."
+        ),
+    )
+    bound = _nearest_bound(target, reading.total_bytes)
+    if bound is None:
+        return finding
+
+    name = "its limit" if bound == target.limit else "its calculated memory.high"
+    usage = f"It uses {format_bytes(reading.total_bytes)}, and {name} is {format_bytes(bound)}."
+    finding = evolve(finding, message=f"{finding.message} {usage}")
+    if target.limit is None:
+        return finding
+    pod, container = target.pod, target.cgroup.container
+    reached = ReachedLimit(
+        size_bytes=max(target.limit, limits.get((workload_object(pod), container), 0)),
+        pod=f"{pod.namespace}/{pod.name}",
+        manifest=pod,
+        qos=target.cgroup.qos,
+        container=container,
+        node_bytes=plan.allocatable.status,
+    )
+    return evolve(finding, advice=unless_streaming(double_limit(reached)))
+
+
+def _nearest_bound(target: Target, usage: int) -> int | None:
+    """Return the memory.high or the limit that a container's usage is near, if any."""
+    bounds = [size for size in (target.high, target.limit) if size]
+    near = [size for size in bounds if abs(usage - size) <= size * HEADROOM]
+    return min(near, key=lambda size: abs(usage - size), default=None)
