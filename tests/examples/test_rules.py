@@ -30,11 +30,20 @@ def test_prometheus_accepts_the_rules() -> None:
 
 def test_generated_prometheus_rule_is_current() -> None:
     """If this fails, run hack/generate_prometheus_rule.py."""
-    assert generate_prometheus_rule.TARGET.read_text() == generate_prometheus_rule.generate()
+    manifests = generate_prometheus_rule.generate()
+
+    assert {path: path.read_text() for path in manifests} == manifests
 
 
 # Mutations that the unit tests of each rule file must detect.
 CHANGES = {
+    "stall-alert/rules": [
+        ("> 0.1", "> 0.07"),
+        ("> 0.1", "> 0.5"),
+        ("for: 10m", "for: 3m"),
+        ('container!="",', ""),
+        ("memory_waiting", "memory_stalled"),
+    ],
     "prometheus-qos-rules": [
         ("< 0.05", "< 0.02"),
         ("< 0.05", "< 0.1"),
@@ -101,11 +110,11 @@ def test_rule_unit_tests_pass_in_promtool(name: str) -> None:
     ("name", "old", "new"), [(name, *pair) for name, pairs in CHANGES.items() for pair in pairs]
 )
 def test_rule_tests_notice_a_changed_rule(tmp_path: Path, name: str, old: str, new: str) -> None:
-    rules, tests = f"{name}.yaml", f"{name}-test.yaml"
-    text = (KUBERNETES / rules).read_text(encoding="utf-8")
+    rules, tests = f"{Path(name).name}.yaml", f"{Path(name).name}-test.yaml"
+    text = (KUBERNETES / f"{name}.yaml").read_text(encoding="utf-8")
     assert old in text
     (tmp_path / rules).write_text(text.replace(old, new), encoding="utf-8")
-    shutil.copy(KUBERNETES / tests, tmp_path)
+    shutil.copy(KUBERNETES / f"{name}-test.yaml", tmp_path)
 
     assert run_tool("promtool", "check", "rules", rules, cwd=str(tmp_path)).returncode == 0
     assert run_tool("promtool", "test", "rules", tests, cwd=str(tmp_path)).returncode == 1

@@ -1,4 +1,4 @@
-"""Preview a factor with the peaks that Prometheus took from kubelet, and then apply the factor."""
+"""Preview a factor with the peaks that Prometheus took from kubelet, and then verify it."""
 
 import json
 import re
@@ -13,6 +13,8 @@ import pytest
 from tests.support.cluster.control_plane import ControlPlane, run_control_plane
 from tests.support.cluster.objects import plugin
 from tests.support.commands.program import CommandResult, memqos
+from tests.support.docs.examples import KUBERNETES
+from tests.support.docs.snippets import snippet
 from tests.support.guest.deployment import Deployment
 from tests.support.guest.joined_node import GuestNode, join_guest
 from tests.support.guest.machine import Guest
@@ -33,6 +35,7 @@ BURST_ON_SIGNAL = f"""
 trap '/busybox dd if=/dev/zero bs={BURST_BYTES} count=1 | /busybox sleep 1000000' USR1
 /busybox sleep 1000000 & wait
 """
+STALL_CODES = ("livelock-suspected", "would-stall", "pressure")
 KUBELET_API = "/api/v1/nodes/node-1/proxy"
 
 
@@ -60,7 +63,9 @@ def cluster(guest: Guest, tmp_path: Path) -> Iterator[Cluster]:
                 "metrics_path": "/metrics/cadvisor",
                 "static_configs": [{"targets": [f"127.0.0.1:{kubelet_port}"]}],
             }
-            with prometheus(tmp_path / "data", job) as url:
+            with prometheus(
+                tmp_path / "data", job, rules=[KUBERNETES / "stall-alert/rules.yaml"]
+            ) as url:
                 yield Cluster(plane, node, url)
 
 
@@ -143,6 +148,19 @@ def advised_limit(result: CommandResult) -> str:
     return str(size)
 
 
+def stalls_in_status(plane: ControlPlane) -> list[tuple[str, str, str]]:
+    """Return the code, the workload and the container of each finding about a present stall."""
+    findings = plugin(plane, "status -o json", user="admin").json["findings"]
+    stalls = (item for item in findings if item["code"] in STALL_CODES)
+    return [(item["code"], item["workload"], item["container"]) for item in stalls]
+
+
+def alerts(url: str, pod: str) -> list[float]:
+    """Return a value for each alert about a pod's container that is pending or fires."""
+    labels = f'alertname="ContainerWaitsForMemory",namespace="shop",pod="{pod}",container="app"'
+    return query(url, f"ALERTS{{{labels}}}", int(time.time()))
+
+
 def test_burst_of_a_former_pod_stalls_with_the_factor_unless_it_gets_the_advised_limit(
     cluster: Cluster, tmp_path: Path
 ) -> None:
@@ -172,6 +190,12 @@ def test_burst_of_a_former_pod_stalls_with_the_factor_unless_it_gets_the_advised
     throttled.burst()
     assert not throttled.has_allocated()
     assert throttled.counter("memory.events", "high") > 0
+    livelock = [("livelock-suspected", "Deployment/shop/app", "app")]
+    wait("the stall in status", lambda: stalls_in_status(plane) == livelock)
+    assert plugin(plane, "status", user="admin").code == 1
+    wait("the alert", lambda: alerts(url, throttled.pod))
+    (waited,) = query(url, snippet("docs/memory-qos.md", "waiting_seconds"), int(time.time()))
+    assert waited > 0
 
     app.kubectl("set", "resources", f"--limits=memory={limit}")
     resized = Container(node, app)
@@ -179,3 +203,6 @@ def test_burst_of_a_former_pod_stalls_with_the_factor_unless_it_gets_the_advised
     assert resized.has_allocated()
     assert resized.counter("memory.events", "high") == 0
     assert [result.code for result in preview_by_each_route(plane, peaks)] == [0, 0, 0]
+    wait_for_sample(cluster, resized.pod, BURST_BYTES)
+    assert (stalls_in_status(plane), alerts(url, resized.pod)) == ([], [])
+    assert plugin(plane, "status", user="admin").code == 0

@@ -45,10 +45,14 @@ def record(url: str, rules: Path, start: int, data: Path) -> None:
 
 
 @contextmanager
-def prometheus(data: Path, *scrape_configs: object, retention: str = "100y") -> Iterator[str]:
+def prometheus(
+    data: Path, *scrape_configs: object, retention: str = "100y", rules: Iterable[Path] = ()
+) -> Iterator[str]:
     """Run Prometheus on a data directory and yield its URL."""
     config = data.with_suffix(".yaml")
-    config.write_text(json.dumps({"scrape_configs": scrape_configs}))
+    config.write_text(
+        json.dumps({"scrape_configs": scrape_configs, "rule_files": list(map(str, rules))})
+    )
     command = [
         tool("prometheus"),
         f"--config.file={config}",
