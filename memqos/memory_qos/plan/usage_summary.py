@@ -1,0 +1,89 @@
+"""Say what follows from the usage of all containers together, for a plan and for a cluster.
+
+Each node and each target is judged by itself. Only afterward, and once the user has accepted some
+findings, is it known which factor suits them all, and which containers still need a look.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from attrs import evolve
+
+from memqos.base.wording import counted, format_names
+from memqos.memory_qos.plan.peak_coverage import report_coverage
+from memqos.memory_qos.usage_table import UsageTable, container_label
+from memqos.reporting.advice import KUBELET_CONFIGURATION, Edit, Step
+from memqos.reporting.findings import Finding
+from memqos.reporting.report import Report
+from memqos.reporting.rules import memory_qos as rules
+
+
+_FACTOR: Final = "memoryThrottlingFactor"
+_WORKING_SETS: Final = ("working sets", "memory.high")  # a `Finding.cause`
+
+
+class FinishedUsage(NamedTuple):
+    """The result of `finish_usage`."""
+
+    findings: Sequence[Finding]  # They are in the same order as before.
+    coverage: Report
+
+
+def finish_usage(
+    findings: Iterable[Finding], table: UsageTable | None, workloads: Mapping[str, str]
+) -> FinishedUsage:
+    """Offer one factor, make one problem of all working sets, and report what the peaks cover.
+
+    Args:
+        findings: All findings that nobody has accepted.
+        table: The joined table of all nodes or targets.
+        workloads: The `workload_object` of each pod, by its path.
+    """
+    offered = [_offer_factor(finding, table) for finding in findings]
+    return FinishedUsage(_join_working_sets(offered, workloads), report_coverage(table))
+
+
+def _offer_factor(finding: Finding, table: UsageTable | None) -> Finding:
+    """Offer the factor that suits all containers, as the one alternative to all higher limits."""
+    if finding.rule not in (rules.WOULD_STALL, rules.NEAR_MEMORY_HIGH) or finding.is_open:
+        return finding
+    if table is None or table.suggested_factor is None:
+        return finding
+    alternative = Step(
+        "To keep all limits as they are, raise the factor instead. Running containers will keep "
+        "their old memory.high until they restart.",
+        edit=Edit(KUBELET_CONFIGURATION, {_FACTOR: table.suggested_factor}),
+        settings=(_FACTOR,),
+    )
+    return evolve(finding, advice=evolve(finding.advice, alternative=alternative))
+
+
+def is_about_working_set(finding: Finding) -> bool:
+    """Return whether a finding says that a container's working set alone passes memory.high."""
+    return finding.rule is rules.CACHE_ABOVE_HIGH and finding.is_open
+
+
+def _join_working_sets(findings: Sequence[Finding], workloads: Mapping[str, str]) -> list[Finding]:
+    """Give all working sets above memory.high one cause, and let the first stand for the rest."""
+    working_sets = list(filter(is_about_working_set, findings))
+    containers = dict.fromkeys((workloads[str(item.pod)], item.container) for item in working_sets)
+    joined = []
+    for finding in findings:
+        if not is_about_working_set(finding):
+            joined.append(finding)
+        elif finding is working_sets[0]:
+            joined.append(evolve(_for_containers(finding, list(containers)), cause=_WORKING_SETS))
+        else:
+            joined.append(evolve(finding, cause=_WORKING_SETS))
+    return joined
+
+
+def _for_containers(finding: Finding, containers: Sequence[tuple[str, str | None]]) -> Finding:
+    """Let a finding stand for some workloads' containers, of which the first is its own."""
+    names = [container_label(workload, container) for workload, container in containers[1:]]
+    if not names:
+        return finding
+    more = f"The same goes for {counted(len(names), 'more container')}: {format_names(names)}."
+    return evolve(finding, message=f"{finding.message} {more}")
