@@ -28,7 +28,12 @@ def stuck_percent(some_percent: float, unreclaimable: int | None, high: int | No
 
 
 def unreclaimable_bytes(usage: int | None, stat: Mapping[str, int] | None) -> int | None:
-    """Return the part of memory.current that the kernel cannot drop, if memory.stat shows it."""
-    if usage is None or stat is None or "file" not in stat:
+    """Return the part of memory.current that the kernel cannot drop, if memory.stat shows it.
+
+    Besides anonymous and shared memory, that is locked pages, socket buffers and most kernel
+    memory, such as BPF maps. Unlike the counter ``file``, the two lists have none of those.
+    """
+    if usage is None or stat is None or "inactive_file" not in stat:
         return None
-    return usage - (stat["file"] - stat.get("shmem", 0))
+    counters = "active_file", "inactive_file", "slab_reclaimable"
+    return max(0, usage - sum(stat.get(name, 0) for name in counters))

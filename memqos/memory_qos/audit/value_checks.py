@@ -300,7 +300,7 @@ def _would_stall(cgroup: AuditedCgroup, high: int) -> bool:
     """Return whether a cgroup holds more than `high` bytes that it can neither drop nor swap."""
     usage = cgroup_usage(cgroup.files)
     swap = parse_size((cgroup.desired or {}).get("memory.swap.max", "0"))
-    return usage is not None and usage.anon_bytes > high + swap
+    return usage is not None and usage.would_stall(high, swap)
 
 
 def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNode) -> Finding:

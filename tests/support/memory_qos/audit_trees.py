@@ -67,7 +67,9 @@ def throttled(
     return {
         "memory.current": current * MIB,
         "memory.high": 100 * MIB,
-        "memory.stat": flat(file=(cache + shmem) * MIB, shmem=shmem * MIB),
+        "memory.stat": flat(
+            file=(cache + shmem) * MIB, shmem=shmem * MIB, inactive_file=cache * MIB
+        ),
         "memory.pressure": f"some avg10={some} {averages}\nfull avg10={full} {averages}",
     }
 

@@ -103,12 +103,12 @@ def test_text_output_shows_the_fix_within_80_columns(tmp_path: Path) -> None:
     ("stat", "swap", "expected"),
     [
         (
-            "anon 1000000\nfile 4096\nshmem 4096\n",
+            "anon 1000000\nfile 4096\nshmem 4096\ninactive_file 0\n",
             "0",
             "Almost none of its memory can be reclaimed",
         ),
-        ("anon 500000\nfile 500000\n", "0", "488.3Ki of its 976.6Ki can be reclaimed"),
-        ("anon 1000000\nfile 0\n", "max", None),  # the swap capacity is unknown
+        ("anon 500000\ninactive_file 500000\n", "0", "488.3Ki of its 976.6Ki can be reclaimed"),
+        ("anon 1000000\ninactive_file 0\n", "max", None),  # the swap capacity is unknown
     ],
 )
 def test_throttling_finding_reports_reclaimable_memory(
@@ -137,7 +137,7 @@ def test_anonymous_memory_is_unreclaimable_without_node_swap(tmp_path: Path) -> 
         files = {
             "memory.events.local": f"high {number}\n",
             "memory.current": "1000000\n",
-            "memory.stat": "anon 1000000\nfile 0\n",
+            "memory.stat": "anon 1000000\ninactive_file 0\n",
             "memory.swap.max": "max\n",
         }
         root = write_tree(tmp_path / str(number), {"/sys/fs/cgroup/a": files, "/proc": {}})

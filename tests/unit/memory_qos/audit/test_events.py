@@ -13,10 +13,10 @@ def test_stall_may_exceed_the_window_by_a_minute(seconds: int, percent: int | No
 @pytest.mark.parametrize(
     ("stat", "swap_max", "reclaimable"),
     [
-        ({"file": 700, "shmem": 600}, 0, 100),
-        ({"file": 700}, 0, 700),
-        ({"file": 700, "shmem": 600}, 4096, None),
-        ({"file": 700, "shmem": 600}, None, None),
+        ({"file": 700, "shmem": 600, "inactive_file": 100}, 0, 100),
+        ({"active_file": 300, "inactive_file": 400}, 0, 700),
+        ({"file": 700, "shmem": 600, "inactive_file": 100}, 4096, None),
+        ({"file": 700, "shmem": 600, "inactive_file": 100}, None, None),
         ({"shmem": 600}, 0, None),
     ],
 )

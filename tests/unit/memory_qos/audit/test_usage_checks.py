@@ -393,10 +393,20 @@ def test_oom_in_another_cgroup_does_not_show_that_the_reservation_was_reached(
     assert finding.evidence.get("ancestor") == ancestor
 
 
-def test_all_file_memory_is_page_cache_if_memory_stat_has_no_shmem() -> None:
-    files = throttled(110, 10, 90, 0) | {"memory.stat": flat(file=10 * MIB)}
+@pytest.mark.parametrize(
+    ("counter", "codes"),
+    [
+        *((name, []) for name in ("active_file", "slab_reclaimable")),
+        *((name, ["livelock-suspected"]) for name in ("kernel", "sock", "unevictable")),
+    ],
+)
+def test_only_file_pages_and_reclaimable_slab_can_end_a_stall(
+    counter: str, codes: list[str]
+) -> None:
+    stat = flat(inactive_file=0, **{counter: 10 * MIB})
+    files = throttled(110, 10, 90, 0) | {"memory.stat": stat}
 
-    assert audit({CONTAINER: files}).report.findings == ()
+    assert [item.code for item in audit({CONTAINER: files}).report.findings] == codes
 
 
 @pytest.mark.parametrize(("shmem", "is_blamed"), [(256, False), (257, True)])

@@ -74,8 +74,9 @@ def test_advice_changes_if_the_container_would_stall_after_a_restart(
 ) -> None:
     """The expected memory.high is 200Mi, and the container's share of 8Gi of swap is 50Mi."""
     config = SWAP | {"memoryThrottlingFactor": 0.5}
-    idle = {"high": "max", "current": 260 * MIB, "stat": "anon 0"}
-    busy = idle | {"stat": f"anon {anon}\nshmem {tmpfs}"}
+    idle = {"high": "max", "current": 260 * MIB, "stat": f"inactive_file {260 * MIB}"}
+    cache = 260 * MIB - anon - tmpfs
+    busy = idle | {"stat": f"anon {anon}\nshmem {tmpfs}\ninactive_file {cache}"}
 
     (usual,) = value_findings(CONTAINER, idle, config, RUNNING, swap_gib=swap_gib)
     (finding,) = value_findings(CONTAINER, busy, config, RUNNING, swap_gib=swap_gib)
@@ -93,8 +94,8 @@ def test_container_without_a_swap_limit_of_its_own_does_not_stall(
     status = {"containerStatuses": [{"name": "c0", "containerID": f"containerd://{ID}"}]}
     running = parse_pod("Pod", {"name": "a", "uid": "a"}, spec, status)
     config = SWAP | {"memoryThrottlingFactor": 0.5, "memorySwap": {"swapBehavior": swap_behavior}}
-    idle = {"high": "max", "current": 9 << 30, "stat": "anon 0"}
-    busy = idle | {"stat": f"anon {9 << 30}"}
+    idle = {"high": "max", "current": 9 << 30, "stat": f"inactive_file {9 << 30}"}
+    busy = idle | {"stat": f"anon {9 << 30}\ninactive_file 0"}
 
     (usual,) = value_findings(CONTAINER, idle, config, running, swap_gib=8, version=38)
     (finding,) = value_findings(CONTAINER, busy, config, running, swap_gib=8, version=38)
