@@ -6,12 +6,13 @@ findings, is it known which factor suits them all, and which containers still ne
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from attrs import evolve
 
 from memqos.base.wording import counted, format_names
+from memqos.memory_qos.plan.cache_advice import WorkloadContainer, settle_working_sets
 from memqos.memory_qos.plan.peak_coverage import report_coverage
 from memqos.memory_qos.usage_table import UsageTable, container_label
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Edit, Step
@@ -42,7 +43,9 @@ def finish_usage(
         workloads: The `workload_object` of each pod, by its path.
     """
     offered = [_offer_factor(finding, table) for finding in findings]
-    return FinishedUsage(_join_working_sets(offered, workloads), report_coverage(table))
+    hours = table.period.hours if table and table.period else None
+    joined = list(_join_working_sets(offered, workloads, hours))
+    return FinishedUsage(joined, report_coverage(table))
 
 
 def _offer_factor(finding: Finding, table: UsageTable | None) -> Finding:
@@ -65,25 +68,29 @@ def is_about_working_set(finding: Finding) -> bool:
     return finding.rule is rules.CACHE_ABOVE_HIGH and finding.is_open
 
 
-def _join_working_sets(findings: Sequence[Finding], workloads: Mapping[str, str]) -> list[Finding]:
+def _join_working_sets(
+    findings: Sequence[Finding], workloads: Mapping[str, str], hours: int | None
+) -> Iterator[Finding]:
     """Give all working sets above memory.high one cause, and let the first stand for the rest."""
     working_sets = list(filter(is_about_working_set, findings))
-    containers = dict.fromkeys((workloads[str(item.pod)], item.container) for item in working_sets)
-    joined = []
     for finding in findings:
-        if not is_about_working_set(finding):
-            joined.append(finding)
-        elif finding is working_sets[0]:
-            joined.append(evolve(_for_containers(finding, list(containers)), cause=_WORKING_SETS))
+        if is_about_working_set(finding):
+            covered = working_sets if finding is working_sets[0] else [finding]
+            containers = dict.fromkeys(
+                (workloads[str(item.pod)], item.container) for item in covered
+            )
+            yield _for_containers(finding, list(containers), hours)
         else:
-            joined.append(evolve(finding, cause=_WORKING_SETS))
-    return joined
+            yield finding
 
 
-def _for_containers(finding: Finding, containers: Sequence[tuple[str, str | None]]) -> Finding:
+def _for_containers(
+    finding: Finding, containers: Sequence[WorkloadContainer], hours: int | None
+) -> Finding:
     """Let a finding stand for some workloads' containers, of which the first is its own."""
-    names = [container_label(workload, container) for workload, container in containers[1:]]
-    if not names:
-        return finding
-    more = f"The same goes for {counted(len(names), 'more container')}: {format_names(names)}."
-    return evolve(finding, message=f"{finding.message} {more}")
+    message = finding.message
+    if names := [container_label(*item) for item in containers[1:]]:
+        more = counted(len(names), "more container")
+        message += f" The same goes for {more}: {format_names(names)}."
+    advice = settle_working_sets(containers, hours)
+    return evolve(finding, message=message, advice=advice, cause=_WORKING_SETS)
