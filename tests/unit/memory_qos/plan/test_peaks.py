@@ -389,7 +389,7 @@ def test_worse_of_a_reading_and_a_peak_counts(now: int, past: Series, words: set
 
     (finding,) = report.failures()
     assert words <= set(finding.message.split())
-    assert not report.unchecked
+    assert bool(report.unchecked) == (past[0]["metric"]["namespace"] == "mail")
 
 
 @pytest.mark.parametrize("readings", [{"a": 290, "b": 260}, {"a": 190, "b": 290}])

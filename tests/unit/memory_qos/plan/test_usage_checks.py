@@ -151,10 +151,10 @@ def test_container_is_listed_with_the_memory_high_that_it_can_reach(
 def test_container_closest_to_memory_high_comes_first_and_decides_the_factor() -> None:
     workload = pod(GUARANTEED, resources("1Gi", "3Gi"), WEB)
 
-    usage = usage_of(preview(planned(HALF, workload), {"c0": GIB, "c1": GIB, "c2": 150 * MIB}))
+    usage = usage_of(preview(planned(HALF, workload), {"c0": GIB, "c1": GIB, "c2": 250 * MIB}))
 
     assert [item.container for item in usage.containers] == ["c2", "c1", "c0"]
-    assert usage.suggested_factor == 0.33  # 10% more than 150Mi is 65Mi above the request.
+    assert usage.suggested_factor == 0.88  # 10% more than 250Mi is 175Mi above the request.
 
 
 @pytest.mark.parametrize(
@@ -168,12 +168,14 @@ def test_container_closest_to_memory_high_comes_first_and_decides_the_factor() -
         (str(100 * MIB + 8192), MIB, 0.5),
     ],
 )
-def test_suggested_factor_is_the_lowest_whose_memory_high_leaves_headroom(
+def test_needed_factor_is_the_lowest_whose_memory_high_leaves_headroom(
     limit: str, needed_bytes: int, factor: float
 ) -> None:
     plan = planned(HALF, pod(resources("100Mi", limit)))
 
-    assert usage_of(preview(plan, {"c0": needed_bytes * 10 // 11})).suggested_factor == factor
+    (row,) = preview(plan, {"c0": needed_bytes * 10 // 11}).workload_usage
+
+    assert row.lowest_factor == factor
 
 
 def test_factor_applies_to_the_node_if_kubelet_1_36_ignores_the_pod_limit() -> None:
@@ -181,7 +183,7 @@ def test_factor_applies_to_the_node_if_kubelet_1_36_ignores_the_pod_limit() -> N
 
     plan = preview(planned(HALF | ON, workload, minor_version=36), {"c0": 5 * GIB - MIB})
 
-    assert usage_of(plan).suggested_factor == 0.3  # 1Gi + 0.3 * (16Gi - 1Gi) is 5.5Gi.
+    assert plan.workload_usage[0].lowest_factor == 0.3  # 1Gi + 0.3 * (16Gi - 1Gi) is 5.5Gi.
 
 
 @pytest.mark.parametrize(("total_mib", "codes"), [(200, []), (201, ["cache-above-high"])])

@@ -1,4 +1,4 @@
-"""Find the containers that are stalled now, in one reading of kubelet's Summary API.
+"""Check the usage on each node of a cluster, and find the containers that are stalled now.
 
 One reading says little about a container's headroom, and healthy page cache fills any bound. So
 under the settings that are in effect, a reading matters only if the container waits for memory,
@@ -7,19 +7,23 @@ or holds more above memory.high than the kernel has reclaimed.
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple
 
 from attrs import evolve
 
+from memqos.base._util import group_by
 from memqos.base.quantity import MIB, format_bytes
-from memqos.manifests.pod import workload_object
+from memqos.manifests.idle import idle_pods
+from memqos.manifests.pod import Pod, workload_object
 from memqos.memory_qos.livelock import PRESSURE_LIVELOCK, stuck_percent
 from memqos.memory_qos.model import Plan
+from memqos.memory_qos.plan.peaks import Peaks
 from memqos.memory_qos.plan.swap_checks import HARMLESS_OVERAGE
 from memqos.memory_qos.plan.throttled import Target, throttling_targets
 from memqos.memory_qos.plan.usage import NO_WAITING, NodeUsage, Usage, Waiting
-from memqos.memory_qos.plan.usage_checks import HighestLimits, preview_usage
-from memqos.memory_qos.plan.workload_peaks import WorkloadPeaks
+from memqos.memory_qos.plan.usage_checks import HighestLimits, highest_limits, preview_usage
+from memqos.memory_qos.plan.workload_peaks import WorkloadPeaks, match_peaks
 from memqos.memory_qos.reached_limit import ReachedLimit
 from memqos.memory_qos.sizing import double_limit, unless_streaming
 from memqos.memory_qos.usage_table import HEADROOM
@@ -35,10 +39,33 @@ _HIGH_IS_CALCULATED: Final = (
 )
 
 
-def check_stalls(
-    plan: Plan, usage: NodeUsage, peaks: WorkloadPeaks | None, limits: HighestLimits
-) -> Plan:
-    """Check a reading and any peaks under the plan that is in effect; see `preview_usage`."""
+class AllNodes(NamedTuple):
+    """What the check of one node's usage must know about the pods of all nodes."""
+
+    peaks: WorkloadPeaks | None
+    limits: HighestLimits
+    idle: Mapping[str | None, Sequence[Pod]]  # by node
+
+    def check_usage(self, plan: Plan, usage: NodeUsage | None, current: Plan) -> Plan:
+        """Call `preview_usage` for one node."""
+        idle = self.idle.get(plan.node.name, ())
+        return preview_usage(
+            plan, usage, peaks=self.peaks, idle=idle, current=current, limits=self.limits
+        )
+
+
+def survey_pods(pods: Sequence[Pod], peaks: Peaks | None, *, has_usage: bool) -> AllNodes:
+    """Match the peaks with the pods of all nodes, including the finished ones."""
+    active = [pod for pod in pods if pod.active]
+    if peaks is None:
+        return AllNodes(None, highest_limits(active) if has_usage else {}, {})
+    idle = idle_pods(pods)
+    by_node = {group[0].node: group for group in group_by(idle, lambda pod: pod.node)}
+    return AllNodes(match_peaks(peaks, [*active, *idle], pods), highest_limits(active), by_node)
+
+
+def check_stalls(plan: Plan, usage: NodeUsage, shared: AllNodes) -> Plan:
+    """Check a reading of the Summary API and any peaks under the plan that is in effect."""
     above_high, warnings = {}, []
     for target in throttling_targets(plan):
         reading = usage.readings.get(target.key)
@@ -53,15 +80,14 @@ def check_stalls(
             above_high[target.key] = reading
         elif min(waiting) > PRESSURE_LIVELOCK:
             if target.container:  # The pressure of a pod only repeats that of its containers.
-                warnings.append(_pressure_finding(plan, target, reading, waiting, limits))
+                warnings.append(_pressure_finding(plan, target, reading, waiting, shared.limits))
         elif target.high and unreclaimed > target.high and not usage.measures_pressure:
             above_high[target.key] = reading
 
-    if above_high or peaks:
-        stalled = evolve(usage, readings=above_high)
-        checked = preview_usage(plan, stalled, peaks=peaks, current=plan, limits=limits)
+    if above_high or shared.peaks:
+        checked = shared.check_usage(plan, evolve(usage, readings=above_high), plan)
         # Without peaks, a table or a factor would be for only those few containers.
-        plan = checked if peaks else plan
+        plan = checked if shared.peaks else plan
         findings = map(_with_caveat, checked.report.findings)
         plan = evolve(plan, report=evolve(plan.report, findings=findings))
     return evolve(plan, report=plan.report + Report(findings=warnings))
