@@ -14,9 +14,9 @@ from attrs import evolve
 from memqos.manifests.pod import Pod, workload_object
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.go_checks import go_limit_findings
+from memqos.memory_qos.plan.measured import Measured
 from memqos.memory_qos.plan.pod_edits import apply_edit, intended_edit
 from memqos.memory_qos.plan.throttled import with_headroom
-from memqos.memory_qos.plan.usage_findings import Measured
 from memqos.memory_qos.plan.values import plan_files
 from memqos.reporting.advice import Advice, with_remark
 from memqos.reporting.findings import Finding
@@ -44,21 +44,18 @@ def settle_go_limits(
         return workload_object(pod), finding.container
 
     warned = set(map(in_workload, warnings))
-    raised = {in_workload(finding) for finding in findings if _raises_limit(finding)}
     joined: dict[_Key, Finding] = {}
     joined_workloads: set[_Key] = set()
     for finding in findings:
         if finding.rule is GO_LIMIT_ABOVE_HIGH:
             continue
-        if not _raises_limit(finding):
+        if not (_raises_limit(finding) and in_workload(finding) in warned):
             yield finding
             continue
-        pod = measured[finding.pod, finding.container].target.pod
-        keys = warned & _containers_of_fix(pod, finding.container, raised)
-        fixed = _with_go_limits(plan, pod, finding, {name for _, name in keys})
-        joined |= {(pod.path, name): fixed for _, name in keys}
-        joined_workloads |= keys
-        yield fixed
+        key = finding.pod, finding.container
+        joined[key] = _with_go_limit(plan, measured[key].target.pod, finding)
+        joined_workloads.add(in_workload(finding))
+        yield joined[key]
 
     for warning in warnings:
         key = warning.pod, warning.container
@@ -74,26 +71,17 @@ def _raises_limit(finding: Finding) -> bool:
     return finding.rule in LIMIT_RULES and intended_edit(finding.advice) is not None
 
 
-def _containers_of_fix(pod: Pod, container: str | None, raised: set[_Key]) -> set[_Key]:
-    """Return the containers that a new limit is for. That of a pod is for those without a fix."""
-    workload = workload_object(pod)
-    if container:
-        return {(workload, container)}
-    keys: set[_Key] = {(workload, item.name) for item in pod.containers}
-    return keys - raised
-
-
-def _with_go_limits(plan: Plan, pod: Pod, finding: Finding, names: set[str | None]) -> Finding:
-    """Add to the fix for a limit the GOMEMLIMIT that some containers will need with that limit."""
+def _with_go_limit(plan: Plan, pod: Pod, finding: Finding) -> Finding:
+    """Add to the fix for a limit the GOMEMLIMIT that the container will need with that limit."""
     edit = intended_edit(finding.advice)
-    if edit is None or not names:
+    if edit is None:
         return finding
     edited = apply_edit(pod, edit)
     planned = plan_files(plan.config, plan.node, [edited])
     pod_cgroup, *cgroups = (cgroup for cgroup in planned.cgroups if cgroup.pod)
     advice = finding.advice
     for container, cgroup in zip(edited.containers, cgroups, strict=True):
-        if container.name in names:
+        if container.name == finding.container:
             for remaining in go_limit_findings(planned, edited, container, cgroup, pod_cgroup):
                 advice = _join(advice, remaining.advice)
     return evolve(finding, advice=advice, cause=(pod.path, f"limit of {finding.container}"))

@@ -7,8 +7,8 @@ from typing import Final
 
 from memqos.base.qos import QOSClass
 from memqos.memory_qos.model import ContainerUsage, Plan, UsagePreview
+from memqos.memory_qos.plan.measured import Measured
 from memqos.memory_qos.plan.usage import NodeUsage
-from memqos.memory_qos.plan.usage_findings import Measured
 from memqos.memory_qos.protection import CgroupMemory, protect
 from memqos.memory_qos.usage_table import UsageSource, UsageTable
 

@@ -153,15 +153,30 @@ def test_init_containers_and_jobs_are_only_counted_but_a_sidecar_is_named() -> N
     assert plan.to_dict()["peaks"].items() >= {"containers": 5, "containersWithPeak": 1}.items()
 
 
+def test_container_without_a_limit_is_listed_if_the_nodes_size_is_unknown() -> None:
+    report = plan_with([workload("db", limit=None)], peak("shop/db-0", 50)).report
+
+    assert "would-stall" in skipped_checks(report)
+
+
 @pytest.mark.parametrize(
-    ("pod", "check"),
+    ("config", "mib", "found", "status"),
     [
-        (workload("db", None, None, resources={"limits": {"memory": "1Gi"}}), "pod-level-peak"),
-        (workload("db", limit=None), "would-stall"),  # The node's size is unknown.
+        (HALF, 50, [], "OK"),
+        (HALF, 190, ["near-memory-high"], "OK"),
+        (HALF, 210, ["would-stall"], "FAIL"),
+        (None, 310, ["near-memory-limit"], "UNKNOWN"),
     ],
 )
-def test_value_that_a_peak_cannot_be_compared_with_is_listed(pod: Any, check: str) -> None:
-    assert check in skipped_checks(plan_with([pod], peak("shop/db-0", 50)).report)
+def test_only_container_is_compared_with_the_values_of_its_pod(
+    config: Any, mib: int, found: list[str], status: str
+) -> None:
+    pod = workload("db", None, None, resources=sized("100Mi", "300Mi")["resources"])
+
+    report = plan_with([pod], peak("shop/db-0", mib), config=config).report
+
+    assert ([item.code for item in about_usage(report)], report.status()) == (found, status)
+    assert "pod-level-peak" not in skipped_checks(report)
 
 
 @pytest.mark.parametrize(("largest", "codes"), [(190, []), (210, ["would-stall"])])
