@@ -6,7 +6,8 @@ findings, is it known which factor suits them all, and which containers still ne
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from attrs import evolve
@@ -14,10 +15,12 @@ from attrs import evolve
 from memqos.base.wording import counted, format_names
 from memqos.memory_qos.plan.cache_advice import WorkloadContainer, settle_working_sets
 from memqos.memory_qos.plan.peak_coverage import report_coverage
-from memqos.memory_qos.usage_table import UsageTable, container_label
+from memqos.memory_qos.plan.usage_fixes import advised_limit
+from memqos.memory_qos.usage_table import UsageTable, WorkloadUsage, container_label
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Edit, Step
-from memqos.reporting.findings import Finding
+from memqos.reporting.findings import Finding, expand_findings
 from memqos.reporting.report import Report
+from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 
 
@@ -29,23 +32,47 @@ class FinishedUsage(NamedTuple):
     """The result of `finish_usage`."""
 
     findings: Sequence[Finding]  # They are in the same order as before.
+    table: UsageTable | None
     coverage: Report
 
 
 def finish_usage(
-    findings: Iterable[Finding], table: UsageTable | None, workloads: Mapping[str, str]
+    findings: Sequence[Finding], table: UsageTable | None, workloads: Mapping[str, str]
 ) -> FinishedUsage:
-    """Offer one factor, make one problem of all working sets, and report what the peaks cover.
+    """Give each row its result, offer one factor, join the working sets, and report the coverage.
 
     Args:
         findings: All findings that nobody has accepted.
         table: The joined table of all nodes or targets.
         workloads: The `workload_object` of each pod, by its path.
     """
+    table = table and _with_results(table, findings, workloads)
     offered = [_offer_factor(finding, table) for finding in findings]
     hours = table.period.hours if table and table.period else None
     joined = list(_join_working_sets(offered, workloads, hours))
-    return FinishedUsage(joined, report_coverage(table))
+    return FinishedUsage(joined, table, report_coverage(table))
+
+
+def _with_results(
+    table: UsageTable, findings: Sequence[Finding], workloads: Mapping[str, str]
+) -> UsageTable:
+    problems: dict[WorkloadContainer, list[Finding]] = defaultdict(list)
+    for finding in expand_findings(findings):
+        is_about_usage = finding.rule in (*rules.USAGE_RULES, *rules.STALL_RULES)
+        if is_about_usage and finding.pod and finding.severity is not Severity.INFO:
+            problems[workloads[finding.pod], finding.container].append(finding)
+    if not problems:
+        return table
+
+    def with_result(row: WorkloadUsage) -> WorkloadUsage:
+        found = problems.get((row.workload, row.container))
+        if found is None:
+            return row
+        worst = max(found, key=lambda finding: (finding.severity, finding.is_open))
+        limit = max(map(advised_limit, found))
+        return evolve(row, worst_code=worst.code, advised_limit_bytes=limit or None)
+
+    return evolve(table, by_pod=[(pod, with_result(row)) for pod, row in table.by_pod])
 
 
 def _offer_factor(finding: Finding, table: UsageTable | None) -> Finding:
