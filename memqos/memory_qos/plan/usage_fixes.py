@@ -28,6 +28,7 @@ from memqos.reporting.resize import (
     RAISE_LIMIT,
     RAISE_LIMIT_ALONE,
     RAISE_REQUEST_AND_LIMIT,
+    Change,
     ResizeChange,
 )
 from memqos.reporting.rules.memory_qos import LIMIT_RULES
@@ -79,7 +80,7 @@ def make_room(item: Measured, new_limit: int) -> Advice:
             "Guaranteed pod keeps its QoS class only if its requests rise too."
         )
         change = evolve(RAISE_LIMIT, container=container, new_limit=new_limit)
-        changes = change, *rollout_past(victim)
+        changes: list[Change] = [change, *rollout_past(victim)]
         advice = fix(" ".join((explanation, *remarks)), side_effects=cautions, changes=changes)
         return in_words(advice, pod)
 

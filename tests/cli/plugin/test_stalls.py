@@ -269,7 +269,9 @@ def test_rules_accept_pressure_and_peaks_but_no_present_stall(
     reading: Reading, peak_mib: int, code: str, *, is_accepted: bool
 ) -> None:
     peaks = parse_peaks(response(peak("shop/web-5d8f7c9b6-x2x7k", peak_mib)), "peaks")
-    rule = IgnoreRule(code=code, reason="known", source=".memqos.yaml")
+    rule = IgnoreRule(
+        code=code, reason="known", source=".memqos.yaml", pattern="Deployment/shop/web"
+    )
 
     report = evaluate(reading, peaks=peaks, ignore_rules=(rule,)).report
 
