@@ -10,8 +10,9 @@ import yaml
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.commands.program import memqos
 from tests.support.docs.examples import KUBERNETES, check_command
-from tests.support.docs.snippets import snippet
+from tests.support.docs.snippets import run_shell, snippet
 from tests.support.kubelet.header import KUBELET_HEADER
+from tests.support.paths import ROOT
 
 
 @pytest.fixture(scope="module")
@@ -94,3 +95,31 @@ def test_daemonsets_have_no_findings_with_memory_qos_on(
 
     assert result.code == 0, result.err
     assert [finding for finding in result.json["findings"] if finding["pod"]] == []
+
+
+def test_documented_commands_install_the_alert_for_stalls(control_plane: ControlPlane) -> None:
+    # This stands in for the definition of the Prometheus Operator, whose schema is not checked.
+    schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+    version = {
+        "name": "v1",
+        "served": True,
+        "storage": True,
+        "schema": {"openAPIV3Schema": schema},
+    }
+    names = {"plural": "prometheusrules", "singular": "prometheusrule", "kind": "PrometheusRule"}
+    spec = {"group": "monitoring.coreos.com", "scope": "Namespaced", "names": names}
+    definition = {
+        "metadata": {"name": "prometheusrules.monitoring.coreos.com"},
+        "spec": spec | {"versions": [version]},
+    }
+    control_plane.call(
+        "POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition
+    )
+    control_plane.kubectl("wait", "--for=condition=Established", "crd", "--all")
+    control_plane.request("POST", "/api/v1/namespaces", {"metadata": {"name": "monitoring"}})
+
+    run_shell(snippet("docs/memory-qos.md", "kubectl label"), ROOT, control_plane.environment)
+
+    path = "/apis/monitoring.coreos.com/v1/prometheusrules?labelSelector=release"
+    (stored,) = control_plane.call("GET", path)["items"]
+    assert stored["spec"] == yaml.safe_load((KUBERNETES / "stall-alert/rules.yaml").read_bytes())
