@@ -255,7 +255,7 @@ def test_kubectl_describe_output_exits_3() -> None:
     result = memqos("explain-oom", "-", stdin=text)
 
     assert (result.code, result.out) == (3, "")
-    assert "kubectl get pod -n x a -o yaml" in result.err
+    assert "kubectl get pods,events -A -o json" in result.err
 
 
 def test_filtered_kernel_log_asks_for_the_full_log(tmp_path: Path) -> None:

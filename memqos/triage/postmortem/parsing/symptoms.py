@@ -11,17 +11,19 @@ from collections.abc import Sequence
 
 from memqos.errors import InputError
 from memqos.manifests.events import OUT_OF_MEMORY, RUNTIME_KILLED
-from memqos.manifests.names import is_object_name
 from memqos.triage.postmortem.parsing.log_lines import LogLine
 
 
 USE_KERNEL_LOG = "pass the node's kernel log (dmesg or journalctl -k, as root)"
-_USE_OBJECTS = "pass the output of 'kubectl get pods -o yaml'"
+#: The hint for any pasted kill or eviction. Without the Events, a kill on a full node looks like
+#: one at the container's limit. Only the kernel log has a kill outside the pods.
+USE_RECORDS = (
+    "pass the output of 'kubectl get pods,events -A -o json'. If you can read only one namespace, "
+    f"replace -A with -n NAMESPACE. If that does not show the cause, {USE_KERNEL_LOG}"
+)
 # The first two lines of kubectl describe, such as `Name:       web` and `Namespace:  shop`.
 # For a node, the second key is `Roles`.
-_DESCRIBE_OUTPUT = re.compile(
-    r"^Name: {2,99}(\S+)\r?\n(Namespace|Roles|Labels): +(\S*)", re.MULTILINE
-)
+_DESCRIBE_OUTPUT = re.compile(r"^Name: {2,99}\S+\r?\n(?:Namespace|Roles|Labels): ", re.MULTILINE)
 # runc's `container init was OOM-killed`. In quotes, it is only the name of a pod's command.
 _RUNTIME_NOTICE = re.compile(f'(?<!"){RUNTIME_KILLED}')
 # `Mar 11 08:14:07 w7 kernel: Out of memory: Kill`, or the same from dmesg. The parser skips such
@@ -61,7 +63,7 @@ def describe_symptom(text: str, lines: Sequence[LogLine]) -> str | None:
     if any(_RUNTIME_NOTICE.search(line.text) for line in lines):
         return (
             "the input says that the container runtime was OOM-killed, which suggests that a "
-            f"memory limit is too low, but memqos cannot tell for which pod; {_USE_OBJECTS}"
+            f"memory limit is too low, but memqos cannot tell for which pod; {USE_RECORDS}"
         )
     if _KERNEL_KILL_LINE.search(text):
         return (
@@ -74,17 +76,15 @@ def describe_symptom(text: str, lines: Sequence[LogLine]) -> str | None:
             "output of 'talosctl get oomactions -o yaml'"
         )
     if _KILL_NOTICE.search(text):
-        return f"the input reports an OOM kill but not its cause; {USE_KERNEL_LOG}"
+        return f"the input reports an OOM kill but not its cause; {USE_RECORDS}"
+    # An eviction explains the exit code 137 of its containers, so it comes first.
+    if _EVICTION_NOTICE.search(text):
+        return f"the input mentions an eviction in an unsupported format; {USE_RECORDS}"
     # If the input has the kernel's log, the lack of a kill in it is the answer.
     if _EXIT_137.search(text) and not any(line.program == "kernel" for line in lines):
         return (
             "exit code 137 can come from any SIGKILL, for example after a failed probe; "
-            f"{USE_KERNEL_LOG}"
-        )
-    if _EVICTION_NOTICE.search(text):
-        return (
-            "the input mentions an eviction in an unsupported format; pass the output of "
-            "'kubectl get pods,events -A -o json'"
+            f"{USE_RECORDS}"
         )
     if _REJECTED_POD_ROW.search(text):
         return (
@@ -96,22 +96,8 @@ def describe_symptom(text: str, lines: Sequence[LogLine]) -> str | None:
 
 def reject_describe_output(text: str) -> None:
     """Raise InputError for the output of ``kubectl describe``."""
-    if described := _DESCRIBE_OUTPUT.findall(text):
-        raise InputError(
-            "kubectl describe output is not supported; pass the output of "
-            f"'kubectl get {_kubectl_get_arguments(described)} -o yaml'"
-        )
-
-
-def _kubectl_get_arguments(described: Sequence[tuple[str, str, str]]) -> str:
-    """Return the arguments of ``kubectl get`` for the pods in `_DESCRIBE_OUTPUT` matches."""
-    name, key, value = described[0]
-    if len(described) == 1 and is_object_name(name):
-        if key == "Roles":
-            return f"pods -A --field-selector spec.nodeName={name}"
-        if key == "Namespace" and is_object_name(value):
-            return f"pod -n {value} {name}"
-    return "pods -A"
+    if _DESCRIBE_OUTPUT.search(text):
+        raise InputError(f"kubectl describe output is not supported; {USE_RECORDS}")
 
 
 def unsupported_input_error(text: str) -> InputError:
@@ -121,5 +107,6 @@ def unsupported_input_error(text: str) -> InputError:
             "the program was not OOM-killed, but reached its own limit (such as Java's -Xmx); "
             "raise that limit"
         )
-    problem = "is not a log that could show an OOM kill" if text.strip() else "is empty"
-    return InputError(f"the input {problem}; {USE_KERNEL_LOG}")
+    if not text.strip():
+        return InputError(f"the input is empty; {USE_KERNEL_LOG}")
+    return InputError(f"the input is not a log that could show an OOM kill; {USE_RECORDS}")

@@ -32,8 +32,8 @@ from tests.support.oom.logs import (
         'kubelet[4]: I1 manager.go:1] Created an OOM event in container "/" at 2017-10-10 17:41',
     ],
 )
-def test_kill_notice_asks_for_the_kernel_log(text: str) -> None:
-    with pytest.raises(InputError, match="not its cause; pass the node's kernel log"):
+def test_kill_notice_asks_for_pods_and_events_and_then_the_kernel_log(text: str) -> None:
+    with pytest.raises(InputError, match=r"get pods,events -A.* -n NAMESPACE.*journalctl -k"):
         explain_text(text)
 
 
