@@ -14,10 +14,12 @@ from memqos.formats.documents import Document
 from memqos.formats.fields import lookup
 from memqos.manifests.amounts import LAST_APPLIED
 from memqos.manifests.events import is_empty_list
+from memqos.manifests.jvm import JVM
 from memqos.manifests.launches import OPTION_FIELDS
+from memqos.manifests.nodejs import NODE
 from memqos.manifests.objects import iterate_objects
 from memqos.manifests.pod_spec import CONTAINER_FIELDS
-from memqos.manifests.runtime_sizes import read_runtime_settings
+from memqos.manifests.runtime_sizes import RuntimeSize, read_runtime_settings
 
 
 def encode_pod_list(documents: Iterable[Document], node_name: str | None = None) -> Iterator[str]:
@@ -61,13 +63,27 @@ def _reduce_object(body: Mapping[str, object]) -> dict[str, object]:
 
 
 def _reduce_container(container: object) -> object:
-    """Of a container's environment and command line, keep only the size of a Java heap."""
+    """Of a container's environment and command line, keep only the size of its heap."""
     if not isinstance(container, dict):
         return container
     reduced = _without(container, *OPTION_FIELDS)
-    if (percentage := read_runtime_settings(container).max_ram_percentage) is not None:
-        reduced["args"] = [f"-XX:MaxRAMPercentage={percentage}"]
+    settings = read_runtime_settings(container)
+    if settings.max_ram_percentage is not None:
+        reduced["args"] = [f"-XX:MaxRAMPercentage={settings.max_ram_percentage}"]
+    heaps = [size for size in settings.sizes if size.heap_bytes and size.requirement is None]
+    if heaps:
+        reduced |= _fields_with(max(heaps, key=lambda heap: heap.heap_bytes))
     return reduced
+
+
+def _fields_with(heap: RuntimeSize) -> dict[str, object]:
+    """Return the fields of a container that set this heap and nothing else."""
+    if heap.variable:
+        return {"env": [{"name": heap.variable, "value": heap.option}]}
+    if heap.is_certain:
+        runtime = JVM if heap.runtime == JVM.name else NODE
+        return {"command": [runtime.programs[0], heap.option]}
+    return {"args": [heap.option]}
 
 
 def _without(body: Mapping[str, object], *keys: str) -> dict[str, object]:

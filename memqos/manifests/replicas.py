@@ -190,6 +190,7 @@ class _Traits(NamedTuple):
     """Pods with the same traits are alike, so the newest one stands for the others."""
 
     sizes: Hashable
+    heaps: Hashable
     is_active: bool
     runs_or_succeeded: bool
     is_dated: bool
@@ -230,7 +231,8 @@ def _current_pods(pods: Sequence[Pod]) -> tuple[Pod, ...]:
         # Timestamps have whole seconds, so several pods can be the newest.
         is_newest = is_dated and pod.created == remaining[0].created
         if pod.active or is_newest:
-            traits = _Traits(_sizes(pod), pod.active, pod.runs_or_succeeded, is_dated)
+            heaps = tuple(container.runtime_sizes for container in pod.containers)
+            traits = _Traits(_sizes(pod), heaps, pod.active, pod.runs_or_succeeded, is_dated)
             newest_by_traits.setdefault(traits, pod)
     return tuple(newest_by_traits.values())
 

@@ -41,7 +41,7 @@ class Runtime(NamedTuple):
     """
 
     name: str
-    programs: Collection[str]
+    programs: Sequence[str]
     early_variables: Sequence[str]
     late_variables: Sequence[str]
     options_with_value: Collection[str]

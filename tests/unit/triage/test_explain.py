@@ -190,3 +190,22 @@ def test_binary_field_of_a_journal_export_cannot_forge_a_kill() -> None:
 def test_journal_export_whose_lengths_were_lost_in_decoding_is_refused() -> None:
     with pytest.raises(InputError, match="journalctl -o json"):
         explain_oom(export_with_forged_kill(padding=100))
+
+
+@pytest.mark.parametrize(
+    ("heap", "limit", "is_fixed"),
+    [("6g", "2Gi", False), ("6g", "8Gi", True), ("512m", "1Gi", True)],
+)
+def test_newer_pod_has_the_fix_only_if_its_heap_fits(
+    heap: str, limit: str, is_fixed: bool
+) -> None:
+    victim, newer = replica(0), replica(1, reason="Completed")
+    victim["spec"]["containers"][0]["command"] = ["java", "-Xmx6g"]
+    newer["spec"]["containers"][0] |= {
+        "command": ["java", f"-Xmx{heap}"],
+        "resources": {"limits": {"memory": limit}},
+    }
+
+    (finding,) = explain_oom(None, [victim, newer]).report.findings
+
+    assert ("-Xmx6g" not in finding.advice.explanation) is is_fixed

@@ -64,3 +64,25 @@ def test_other_kill_keeps_the_edit_of_its_limit(container: dict[str, Any], start
 def test_update_and_fixed_heap_come_before_a_lower_percentage() -> None:
     text = advice_for(variable("JAVA_OPTS", "-XX:MaxRAMPercentage=95"), "01:00:00").explanation
     assert text.index("-Xmx") < text.index("MaxRAMPercentage")
+
+
+@pytest.mark.parametrize(
+    ("container", "option"),
+    [
+        (variable("JAVA_TOOL_OPTIONS", "-Dkey=hunter2 -Xmx6g"), "-Xmx6g"),
+        (variable("JAVA_OPTS", "-Xmx2g"), "-Xmx2g"),
+        ({"command": ["sh", "-c", "exec java -Xmx3g -jar app.jar"]}, "-Xmx3g"),
+        ({"args": ["-Xmx3g"]}, "-Xmx3g"),
+        (variable("NODE_OPTIONS", "--max-old-space-size=6144"), "--max-old-space-size=6144"),
+        ({"command": ["node", "--max-old-space-size=6144", "a.js"]}, "--max-old-space-size=6144"),
+    ],
+    ids=str,
+)
+def test_heap_that_reaches_the_limit_is_named_instead_of_a_size(
+    container: dict[str, Any], option: str
+) -> None:
+    advice = advice_for(container)
+    assert option in advice.explanation
+    assert "4Gi" not in advice.explanation
+    assert "hunter2" not in advice.explanation
+    assert not advice.edits
