@@ -277,3 +277,28 @@ def test_overhead_must_be_omitted_or_equal_that_of_the_runtime_class(
     assert to_bytes(admit_pod(valid, (), overheads).overhead.memory) == 100
     with pytest.raises(InputError):
         admit_pod(invalid, (), overheads)
+
+
+@pytest.mark.parametrize("kind", ["Container", "Pod"])
+@pytest.mark.parametrize(
+    ("bounds", "named"),
+    [
+        ([{"min": "4Gi"}], ["1Gi", "3Gi"]),
+        ([{"max": "512Mi"}], ["1Gi", "3Gi"]),
+        ([{"min": "2Gi"}, {"max": "2Gi"}], ["1Gi", "3Gi"]),
+        ([{"min": "2Gi"}], ["1Gi"]),
+        ([{"max": "2Gi"}], ["3Gi"]),
+    ],
+)
+def test_rejection_by_limit_ranges_names_each_wrong_size(
+    kind: str, bounds: list[dict[str, str]], named: list[str]
+) -> None:
+    sizes = {"requests": {"memory": "1Gi"}, "limits": {"memory": "3Gi"}}
+    items = [
+        {"type": kind, key: {"memory": size}} for bound in bounds for key, size in bound.items()
+    ]
+
+    with pytest.raises(InputError) as error:
+        admitted(spec(sizes), *items)
+
+    assert [size for size in ("1Gi", "3Gi") if size in error.value.message] == named
