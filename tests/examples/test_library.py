@@ -245,6 +245,27 @@ def test_recipe_passes_its_assertions(recipe: Path, monkeypatch: pytest.MonkeyPa
     runpy.run_path(str(recipe))
 
 
+def test_recipe_for_some_workloads_keeps_the_config_map_with_a_wrong_size(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    metadata = {"name": "db", "namespace": "shop"}
+    container = {"name": "app", "envFrom": [{"configMapRef": {"name": "db"}}]}
+    spec = {"template": {"spec": {"containers": [container]}}}
+    data = {"GOMEMLIMIT": "900Mi"}
+    objects = [
+        {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data},
+        {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata, "spec": spec},
+    ]
+    pods = tmp_path / "examples/ci/pods.yaml"
+    pods.parent.mkdir(parents=True)
+    pods.write_text("\n---\n".join(map(json.dumps, objects)))
+    monkeypatch.chdir(tmp_path)
+
+    report = runpy.run_path(str(ROOT / "examples/recipes/some_workloads.py"))["plan"].report
+
+    assert [finding.code for finding in report.failures()] == ["runtime-rejects-size"]
+
+
 @pytest.mark.parametrize(
     ("old", "new", "expected"),
     [
