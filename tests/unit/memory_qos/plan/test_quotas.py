@@ -226,3 +226,32 @@ def test_parse_manifests_accepts_a_pod_that_a_default_class_takes_out_of_a_quota
 def test_policy_whose_kind_is_in_the_wrong_case_is_refused(policy: Object, spell: Any) -> None:
     with pytest.raises(InputError, match=rf"did you mean {policy['kind']}\?"):
         codes(policy | {"kind": spell(policy["kind"])}, workload())
+
+
+@pytest.mark.parametrize(
+    ("kind", "version"),
+    [("Rollout", "argoproj.io/v1alpha1"), ("DeploymentConfig", "apps.openshift.io/v1")],
+)
+def test_other_controllers_count_like_a_deployment(kind: str, version: str) -> None:
+    fitting, exceeding = (workload("web", n, kind) | {"apiVersion": version} for n in (3, 4))
+
+    assert codes(quota(), fitting) == []
+    assert codes(quota(), exceeding) == [ERROR]
+    assert codes(quota(), fitting, autoscaler(4, kind=kind)) == [ERROR]
+
+
+@pytest.mark.parametrize(("namespace", "count"), [("shop", 1), ("bank", 0)])
+def test_one_note_names_the_kinds_that_the_totals_leave_out(namespace: str, count: int) -> None:
+    template = workload()["spec"]["template"]
+    others = [
+        {"apiVersion": "v1", "kind": "Pod", "spec": template["spec"]},
+        {"apiVersion": "batch/v1", "kind": "Job", "spec": {"template": template}},
+        workload(kind="DaemonSet"),
+    ]
+    named = [item | {"metadata": {"name": "other", "namespace": namespace}} for item in others]
+
+    report = plan_cgroups({}, None, [quota("1Gi"), quota(name="more"), workload(), *named]).report
+
+    notes = [note.message for note in report.notes if "quota" in note.message]
+    assert (report.status(), len(notes)) == (Status.OK, count)
+    assert all(kind in note for note in notes for kind in ("DaemonSet", "Job", "Pod"))
