@@ -768,3 +768,19 @@ def test_release_from_a_pipe_or_a_cluster_is_not_followed():
     release["metadata"]["uid"] = "1"
     deploy(release)
     assert memqos("plan-cgroups", "apps/all.yaml").code == 0
+
+
+@pytest.mark.parametrize(
+    ("owner", "is_offered"),
+    [
+        (helm_release(values=limit("4Mi")), False),
+        (config_map("sizes", values=to_yaml(limit("4Mi"))), False),
+        ({"apiVersion": "a.example/v1", "kind": "Database", "spec": limit("4Mi")}, True),
+    ],
+)
+def test_values_are_offered_no_annotation_even_before_their_chart_is_rendered(owner, is_offered):
+    text = to_yaml({"metadata": {"name": "db"}} | owner)
+
+    (finding,) = memqos("plan-cgroups", "-", "-o", "json", stdin=text.encode()).json["findings"]
+
+    assert (finding["code"], "annotation" in finding["advice"]) == ("limit-too-small", is_offered)
