@@ -23,6 +23,20 @@ kind: Kustomization
 metadata: {name: apps, namespace: flux-system}
 spec: {path: ./a, sourceRef: {kind: GitRepository, name: flux-system}}
 """
+AUTOSCALER = """\
+apiVersion: autoscaling/v2
+kind: HorizontalPodAutoscaler
+metadata: {name: web, namespace: shop}
+spec:
+  minReplicas: 8
+   maxReplicas: 20
+"""
+QUOTA = """\
+apiVersion: v1
+kind: ResourceQuota
+metadata: {name: budget, namespace: shop}
+spec: {hard: {limits.memory: 4Gi}}
+"""
 CIPHERTEXT = "ENC[AES256_GCM,data:djE=,iv:AAAA,tag:AAAA,type:str]"
 KSOPS = "apiVersion: viaduct.ai/v1\nkind: ksops\nmetadata: {name: a}\nfiles: [a.yaml]\n"
 
@@ -169,3 +183,52 @@ def test_broken_files_share_one_way_out() -> None:
 
     assert screen.count("under exclude") == 1
     assert "list ./a.yaml and b/c.yaml under exclude" in screen
+
+
+@pytest.mark.parametrize(
+    ("files", "code"),
+    [
+        ({"a/scale.yaml": AUTOSCALER}, 3),
+        ({".k8s/scale.yaml": AUTOSCALER}, 3),
+        ({"a/scale.yaml": AUTOSCALER.replace(", namespace: shop", "")}, 3),
+        ({"a/scale.yaml": AUTOSCALER.replace(" maxReplicas: 20", "maxReplicas: {{ max }}")}, 3),
+        ({"a/scale.yaml": AUTOSCALER.replace("shop", "bank")}, 0),
+        ({"a/scale.yaml": AUTOSCALER, "quota.yaml": NAMESPACE}, 0),
+        (
+            {
+                "a/scale.yaml": AUTOSCALER,
+                "a/namespace.yaml": NAMESPACE,
+                "a/kustomization.yaml": "resources: [namespace.yaml]",
+            },
+            0,
+        ),
+    ],
+)
+def test_unreadable_autoscaler_is_open_only_under_a_quota(
+    files: dict[str, str], code: int
+) -> None:
+    write_files({"web.yaml": deployment(), "quota.yaml": QUOTA, **files})
+
+    assert plan().code == code
+
+
+@pytest.mark.parametrize("name", ["settings.yaml", "settings.yaml.j2"])
+@pytest.mark.parametrize(
+    ("line", "code"),
+    [
+        ("GOMEMLIMIT: 900Mi", 3),
+        ("JAVA_OPTS: -Xmx2g", 3),
+        ("JAVA_TOOL_OPTIONS: {{ options }}", 3),
+        ("NODE_OPTIONS: --max-old-space-size=4096", 3),
+        ("JAVA_OPTS: -Dfile.encoding=UTF-8", 0),
+        ("# GOMEMLIMIT: 900Mi", 0),
+        ("types: application/javascript", 0),
+    ],
+)
+def test_template_of_a_config_map_is_open_if_it_can_give_a_size(
+    name: str, line: str, code: int
+) -> None:
+    config_map = NAMESPACE.replace("Namespace", "ConfigMap") + "data:\n  HOST: {{ host }}\n"
+    write_files({"web.yaml": deployment(), name: f"{config_map}  {line}\n"})
+
+    assert plan().code == code
