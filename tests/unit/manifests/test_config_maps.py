@@ -116,3 +116,22 @@ def test_shared_workload_gets_the_config_map_of_every_environment():
     sizes = sizes_by_file(files | {"app/web.yaml": [pod(envFrom=whole("runtime"))]})
 
     assert [size.location.file for size in sizes["app/web.yaml"]] == ["a/cm.yaml"]
+
+
+@pytest.mark.parametrize(
+    ("users", "prod_heap", "expected"),
+    [
+        (["web"], "-Xmx3g", ["-Xmx1g", "-Xmx3g"]),
+        (["web", "web-prod"], "-Xmx3g", ["-Xmx1g"]),
+        (["web", "web-prod"], "-Xmx512m", ["-Xmx512m"]),
+        (["web", "web-prod"], "-Xmx3Gi", ["-Xmx1g", "-Xmx3Gi"]),
+    ],
+)
+def test_heap_that_can_be_for_another_workload_counts_only_if_it_is_smallest(
+    users, prod_heap, expected
+):
+    files = {f"{name}.yaml": [pod({"name": name}, envFrom=whole("runtime"))] for name in users}
+    for name, heap in (("dev", "-Xmx1g"), ("prod", prod_heap)):
+        files[f"settings-{name}.yaml"] = [config_map({"JAVA_OPTS": heap})]
+
+    assert [size.option for size in sizes_by_file(files)["web.yaml"]] == expected
