@@ -784,3 +784,23 @@ def test_values_are_offered_no_annotation_even_before_their_chart_is_rendered(ow
     (finding,) = memqos("plan-cgroups", "-", "-o", "json", stdin=text.encode()).json["findings"]
 
     assert (finding["code"], "annotation" in finding["advice"]) == ("limit-too-small", is_offered)
+
+
+@pytest.mark.parametrize(
+    ("chart", "other_files", "code"),
+    [
+        ({"path": "charts/elsewhere"}, [], 0),
+        ({"chart": "shop", "targetRevision": "1.0.0"}, ["$values/missing.yaml"], 0),
+        ({"chart": "shop", "targetRevision": "1.0.0"}, ["https://files.example/a.yaml"], 0),
+        ({"path": "charts/shop"}, ["https://files.example/a.yaml"], 3),
+    ],
+)
+def test_values_of_a_release_out_of_scope_are_open_only_for_a_local_chart(
+    chart, other_files, code
+):
+    write_files({"envs/web.yaml": to_yaml(limit("300Mi"))})
+    helm = {"valueFiles": [*other_files, "$values/envs/$ARGOCD_APP_NAME.yaml"]}
+    source = {"repoURL": URL, **chart, "helm": helm}
+    deploy(application("web", source, {"repoURL": "git", "ref": "values"}))
+
+    assert plan().code == code

@@ -260,49 +260,18 @@ def app_of_apps(values_files):
     return chart_at("apps", {"Chart.yaml": CHART, "templates/shop.yaml": template})
 
 
-@pytest.mark.parametrize(
-    ("values_files", "file", "values"),
-    [
-        (
-            "{{ .Values.files | default list | toJson }}",
-            "apps/dev.yaml",
-            "files: [dev-values.yaml]",
-        ),
-        ("[{{ .Values.prefix }}values.yaml]", "apps/dev-values.yaml", "prefix: dev-"),
-    ],
-)
-def test_entries_of_an_app_of_apps_cover_the_values_of_its_charts(values_files, file, values):
+def test_values_that_an_app_of_apps_may_apply_get_the_entry_of_their_own_chart():
     write_files(
         {
-            **app_of_apps(values_files),
+            **app_of_apps("{{ .Values.files | default list | toJson }}"),
             **chart_at("charts/shop", PORTAL | {"dev-values.yaml": SMALL_REQUEST}),
-            file: values,
+            "apps/dev.yaml": "files: [dev-values.yaml]",
             ".memqos.yaml": "charts:\n",
         }
     )
     (mistake,) = errors(plan())
 
-    assert paste_chart_entries() == {("apps",), ("apps", file)}
-
-    assert_only_these_fail(mistake[1])
-
-
-def test_values_that_the_app_of_apps_does_not_apply_get_their_own_entry_next():
-    file = "charts/shop/dev.yaml"
-    write_files(
-        {
-            **app_of_apps("[]"),
-            **chart_at("charts/shop", PORTAL),
-            "apps/dev.yaml": "replicas: 1",
-            file: SMALL_REQUEST,
-            ".memqos.yaml": "charts:\n",
-        }
-    )
-    (mistake,) = errors(plan())
-
-    assert paste_chart_entries() == {("apps",), ("apps", "apps/dev.yaml")}
-    assert gaps(plan()) == {file: "unapplied-values"}
-    assert paste_chart_entries() == {("charts/shop", file)}
+    assert paste_chart_entries() == {("charts/shop", "charts/shop/dev-values.yaml")}
 
     assert_only_these_fail(mistake[1])
 
