@@ -92,6 +92,7 @@ from memqos.repository.releases.secrets import has_plain_values, secret_text
 from memqos.repository.releases.template_patches import can_set_release, effective_part
 from memqos.repository.releases.variables import Value, Variables
 from memqos.repository.review.other_tools import read_release_file
+from memqos.repository.search.helmfile_values import parse_helmfile_values
 from memqos.triage.postmortem.report import explain_text
 from tests.support.commands.program import memqos
 from tests.support.oom.cel_vectors import outcome
@@ -259,6 +260,12 @@ def read_other_tools(source: str) -> None:
     """Read text as the file of each tool whose releases memqos only names."""
     for name in ("helmfile.yaml", "fleet.yaml"):
         read_release_file(name, source, "/repo", {"/repo/charts/shop"})
+
+
+def read_helmfile_values(source: str) -> None:
+    """No document may start after the end of its template, or a finding would get a wrong line."""
+    for document in parse_helmfile_values("values.yaml.gotmpl", source):
+        assert document.line <= len(source.splitlines()) + 1
 
 
 def chart_with(template: str) -> ChartContents:
@@ -763,6 +770,14 @@ TARGETS = (
         ),
     ),
     Target("artifacts", follow_artifacts, files("tests/data/inputs/artifacts.yaml")),
+    Target(
+        "helmfile-values",
+        text(read_helmfile_values),
+        words(
+            "host: {{ .Values.host }}\nresources:\n  limits:\n    memory: 1Gi",
+            "{{/* a\n*/}}{{ if .A }}\nlimits: {memory: {{ .B }}}\n{{- end }}",
+        ),
+    ),
     Target(
         "other-tools",
         text(read_other_tools),

@@ -17,7 +17,8 @@ from memqos.repository.files.omissions import list_paths
 from memqos.repository.kustomizations.model import Kustomization
 from memqos.repository.problems import Problem
 from memqos.repository.report.coverage import count_hidden_releases
-from memqos.repository.report.gaps import unapplied_release
+from memqos.repository.report.gaps import unapplied_release, unrendered_helmfile_values
+from memqos.repository.report.other_tools import ReleaseFile
 from memqos.repository.report.record import ScanRecord
 from memqos.repository.review.all_manifests import PLAIN_TARGET, review_manifests
 from memqos.repository.review.all_problems import review_problems
@@ -35,6 +36,7 @@ from memqos.repository.review.unapplied_edits import (
     unapplied_edits,
 )
 from memqos.repository.review.values_check import GivenValues
+from memqos.repository.search.helmfile_values import HELMFILE_SUFFIX
 from memqos.repository.search.inventory import Inventory, Skipped, SkipReason
 from memqos.repository.state import Rendering
 from memqos.repository.targets import Target
@@ -98,7 +100,7 @@ def review(state: Rendering, checks: Checks, facts: Facts) -> Scan:
     gaps = [*inventory.gaps, *checks.gaps, *unparsed]
     with_gap = {gap.pod for gap in gaps}  # A template that has sizes is already open.
     sized = (file for file in release_files if file.sizes_local_chart)
-    gaps += (unapplied_release(file) for file in sized if file.path not in with_gap)
+    gaps += (_release_gap(file, inventory) for file in sized if file.path not in with_gap)
     if not inventory.options.must_render:  # Such a check is only about the pods, which are known.
         gaps += manifests.unread_values
     record = ScanRecord(
@@ -151,3 +153,10 @@ def _components(state: Rendering) -> Iterator[Skipped]:
 def _inputs_of(sources: Iterable[Chart | Kustomization]) -> set[str]:
     kustomizations = (item for item in sources if isinstance(item, Kustomization))
     return {path for item in kustomizations for path in item.inputs.paths}
+
+
+def _release_gap(file: ReleaseFile, inventory: Inventory) -> Finding:
+    # Baselines store the reason, which must not depend on whether a template's sizes were read.
+    if file.path.endswith(HELMFILE_SUFFIX) and file.path in inventory.files:
+        return unrendered_helmfile_values(file.path)
+    return unapplied_release(file)

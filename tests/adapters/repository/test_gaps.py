@@ -39,7 +39,9 @@ def chart(template, values=""):
 @pytest.mark.parametrize(
     ("file", "text", "reason"),
     [
-        ("a/values.yaml.gotmpl", SIZES, "other-extension"),
+        ("a/values.yaml.gotmpl", SIZES, None),
+        ("a/values.yaml.gotmpl", "limits:\n  memory: {{ .Values.size }}", "other-extension"),
+        ("a/pod.yaml.gotmpl", WORKER, "other-extension"),
         ("a/pod.tpl", WORKER, "other-extension"),
         ("a/POD.YAML", WORKER, "other-extension"),
         ("a/pod.yaml.bak", WORKER, None),

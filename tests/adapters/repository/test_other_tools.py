@@ -45,6 +45,10 @@ releases:
         ("helmfile.yaml", f"releases: [{{chart: remote/shop, values: [{SIZE}]}}]"),
         ("helmfile.yaml", f"releases: [{{chart: charts/shop}}, {{chart: a/b, set: {PARAMETER}}}]"),
         ("helmfile.yaml", "helmfiles: ['git::https://git.example/a.git@helmfile.yaml']"),
+        ("clusters/north.yaml", "releases: [{chart: remote/shop}]"),
+        ("clusters/north.yaml", f"releases: [{{chart: remote/shop, values: [{SIZE}]}}]"),
+        ("clusters/north.yaml", templated("remote/shop")),
+        ("clusters/north.gotmpl", templated("remote/shop")),
         ("helmfile.yaml.gotmpl", templated("./charts/shop")),
         ("helmfile.d/10-apps.yaml", templated("remote/shop", f"set: {PARAMETER}")),
         ("db/fleet.yaml", f"helm: {{repo: 'https://charts.example', chart: db, values: {SIZE}}}"),
@@ -104,7 +108,8 @@ def test_included_helmfile_can_have_any_name() -> None:
     [
         (".github/workflows/helmfile.yaml", "jobs: {}"),
         ("fleet.yaml", "helm: {releaseName: plain-manifests}"),
-        ("versions.yaml", "releases: [{chart: shop}]"),
+        ("versions.yaml", "releases: [{name: shop}]"),
+        ("apps/values.yaml", "releases: [{name: shop, chart: remote/shop}]"),
     ],
 )
 def test_file_without_a_release_of_these_tools_is_not_named(file: str, text: str) -> None:
@@ -119,3 +124,39 @@ def test_screen_counts_the_releases_of_a_template() -> None:
     write_files({**SHOP, "helmfile.yaml.gotmpl": templated("remote/shop")})
 
     assert "0 of 2 releases" in memqos("plan-cgroups", ".").out
+
+
+@pytest.mark.parametrize(("size", "code"), [("512Mi", 0), ("512m", 1)])
+def test_literal_size_in_a_template_of_values_is_checked(size: str, code: int) -> None:
+    values = f"host: {{{{ .Values.host }}}}\nresources:\n  limits:\n    memory: {size}\n"
+    write_files({"web.yaml": deployment(), "values/db.yaml.gotmpl": values})
+
+    result = plan()
+
+    locations = [item["location"] for item in result.json["findings"]]
+    assert result.code == code
+    assert locations == [{"file": "values/db.yaml.gotmpl", "line": 4}] * code
+
+
+@pytest.mark.parametrize("request_size", ["1Gi", "{{ .Values.size }}"])
+def test_template_of_values_for_a_local_chart_is_open_and_names_helmfile(
+    request_size: str,
+) -> None:
+    values = f"resources:\n  requests:\n    memory: {request_size}\n"
+    write_files({**SHOP, "values/shop.yaml.gotmpl": values})
+
+    result = plan()
+
+    assert gaps(result) == {"values/shop.yaml.gotmpl": "other-extension"}
+    assert "helmfile --file FILE template" in result.json["findings"][0]["advice"]["explanation"]
+
+
+@pytest.mark.parametrize("size", ["1Gi", "{{ .Values.size }}"])
+def test_helmfile_has_the_same_reason_whether_or_not_its_sizes_are_read(size: str) -> None:
+    values = f"values:\n    - resources:\n        limits:\n          memory: {size}"
+    helmfile = (
+        f"releases:\n  - name: {{{{ .Values.name }}}}\n    chart: ./charts/shop\n    {values}"
+    )
+    write_files({**SHOP, "helmfile.yaml.gotmpl": helmfile})
+
+    assert gaps(plan()) == {"helmfile.yaml.gotmpl": "other-extension"}

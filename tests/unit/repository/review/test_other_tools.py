@@ -12,6 +12,7 @@ def release_files(**texts):
     repository.render(repository.add_chart("charts/shop"))
     for name, text in texts.items():
         repository.add_text(f"{name}.yaml", text)
+        repository.inventory.omissions.documents.append(f"{name}.yaml")
     files = repository.decide(find_release_files, repository.state)
     return [(file.tool.name, file.release_count, file.sizes_local_chart) for file in files]
 
@@ -36,8 +37,11 @@ def test_helmfile_that_is_a_template_is_read_as_text():
     assert release_files(helmfile=text) == [("Helmfile", 1, True)]
 
 
-def test_releases_in_a_repository_without_a_helmfile_are_other_data():
-    assert release_files(versions=to_yaml({"releases": [{"chart": "./shop"}]})) == []
+def test_helmfile_can_have_any_name_but_that_of_values():
+    text = to_yaml({"releases": [{"chart": "./shop"}]})
+
+    assert release_files(north=text) == [("Helmfile", 1, False)]
+    assert release_files(values=text) == []
 
 
 def test_bundle_of_fleet_is_a_release_only_with_a_chart_or_values():
