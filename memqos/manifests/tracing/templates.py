@@ -77,6 +77,11 @@ class Template(NamedTuple):
         """Return whether it names a path in a values file."""
         return file in self.values and self.values[file].includes(path)
 
+    def names_one_block(self, file: str) -> bool:
+        """Return whether it names exactly one ``resources`` block for a values file."""
+        paths = self.values[file].paths if file in self.values else ()
+        return sum(path.lower().endswith("resources") for path in paths) == 1
+
     def names_section(self, file: str, path: str) -> bool:
         """Return whether it names the parent of a path in a values file, or anything below it."""
         parent = path.rpartition(".")[0]

@@ -12,12 +12,11 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from memqos.manifests.amounts import ResourcesBlock
+from memqos.manifests.amounts import AmountKey, ResourcesBlock
 from memqos.manifests.tracing.templates import Template, is_named_after
 from memqos.memory_qos.plan.block_checks import (
     LIMIT,
     REQUEST,
-    AmountKey,
     BlockProblem,
     amount_finding,
 )

@@ -804,3 +804,89 @@ def test_values_of_a_release_out_of_scope_are_open_only_for_a_local_chart(
     deploy(application("web", source, {"repoURL": "git", "ref": "values"}))
 
     assert plan().code == code
+
+
+SIZES = {"requests": {"memory": "128Mi"}, "limits": {"memory": "512Mi"}}
+COMPUTED_HEAP = "env: [{name: JAVA_OPTS, value: -Xmx{{ add 1 1 }}g}]"
+
+
+def component(name, values_path):
+    """Return a template whose finding is about its limit, and has no line of its own."""
+    return f"""\
+apiVersion: v1
+kind: Pod
+metadata: {{name: {name}}}
+spec:
+  containers:
+  - name: app
+    {COMPUTED_HEAP if name == "press" else "image: app"}
+    resources: {{{{ toJson {values_path} }}}}
+"""
+
+
+def farm(press_path, gate_path=".Values.gate.resources"):
+    defaults = {"gate": {"resources": SIZES}, "press": {"resources": SIZES}}
+    files = {
+        "Chart.yaml": SHOP["Chart.yaml"],
+        "values.yaml": to_yaml(defaults),
+        "templates/press.yaml": component("press", press_path),
+        "templates/gate.yaml": component("gate", gate_path),
+    }
+    write_files({**chart_at("charts/farm", files), ".memqos.yaml": "exclude: [./charts/shop]"})
+
+
+def place_of_heap_finding():
+    (finding,) = plan().json["findings"]
+    assert finding["code"] == "heap-reaches-limit"
+    return finding["location"]["file"], text_at(finding["location"].values())
+
+
+DIRECT, INDIRECT = ".Values.press.resources", '(index .Values "press" "resources")'
+NO_SIZE = "apiVersion: helm.toolkit.fluxcd.io/v2"
+
+
+@pytest.mark.parametrize(
+    ("press_path", "gate_path", "values", "text"),
+    [
+        (DIRECT, DIRECT, {"press": {"resources": SIZES}}, "memory: 512Mi"),
+        (INDIRECT, "dict", {"press": {"resources": SIZES}}, "memory: 512Mi"),
+        (DIRECT, "dict", {"press": {"resources": {"requests": {"memory": "64Mi"}}}}, NO_SIZE),
+        (INDIRECT, ".Values.gate.resources", {"gate": {"resources": SIZES}}, NO_SIZE),
+    ],
+)
+def test_finding_is_at_the_size_that_its_fix_changes_or_at_none(
+    press_path, gate_path, values, text
+):
+    farm(press_path, gate_path)
+    deploy(helm_release(path="./charts/farm", values=values))
+
+    assert place_of_heap_finding() == ("apps/all.yaml", text)
+
+
+def test_finding_without_a_line_of_its_own_stays_in_the_values_file():
+    farm(DIRECT)
+    write_files({"envs/prod.yaml": to_yaml({"gate": {"resources": SIZES}})})
+    source = {"repoURL": URL, "path": "charts/farm", "helm": {"valueFiles": ["/envs/prod.yaml"]}}
+    deploy(application("web", source))
+
+    assert place_of_heap_finding() == ("envs/prod.yaml", "gate:")
+
+
+@pytest.mark.parametrize(("side", "text"), [("limits", "value: 256Mi"), ("requests", NO_SIZE)])
+def test_finding_is_in_a_post_renderer_only_at_the_size_that_its_fix_changes(side, text):
+    farm(DIRECT)
+    path = f"/spec/containers/0/resources/{side}/memory"
+    release = to_yaml(helm_release(path="./charts/farm"))
+    post_renderer = f"""\
+  postRenderers:
+  - kustomize:
+      patches:
+      - target: {{kind: Pod, name: press}}
+        patch: |
+          - op: replace
+            path: {path}
+            value: 256Mi
+"""
+    write_files({"apps/all.yaml": release + post_renderer})
+
+    assert place_of_heap_finding() == ("apps/all.yaml", text)
