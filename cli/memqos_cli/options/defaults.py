@@ -160,7 +160,7 @@ def _note_settings(ctx: click.Context, settings: Settings) -> None:
     from_file = []
     for name, _ in _applied_presets(ctx):
         if os.environ.get(_variable(name)):
-            note(f"environment variable {_variable(name)} sets {name}", always=True)
+            _note_variable(name)
             if name != "fail-on":  # Only this setting also keeps its value from the file.
                 continue
         if name in settings.options:
@@ -170,6 +170,10 @@ def _note_settings(ctx: click.Context, settings: Settings) -> None:
         from_file += (key for key in keys if getattr(settings, key.replace("-", "_")))
     if from_file:
         note(f"{settings.file} sets {', '.join(from_file)}", always=True)
+
+
+def _note_variable(name: str) -> None:
+    note(f"environment variable {_variable(name)} sets {name}", always=True)
 
 
 def _own_codes(selectors: Any, option: click.Option) -> list[str]:
@@ -183,6 +187,20 @@ def _own_codes(selectors: Any, option: click.Option) -> list[str]:
 def read_settings() -> Settings:
     """Return the result of `read_settings_file`, or no settings with --isolated."""
     return Settings() if is_isolated() else read_settings_file()
+
+
+def read_preset(name: str) -> str | None:
+    """Return the value of a setting for which the command has no option, and say what sets it."""
+    if is_isolated():
+        return None
+    if value := os.environ.get(_variable(name)):
+        _note_variable(name)
+        return value
+    settings = read_settings()
+    if name not in settings.options:
+        return None
+    note(f"{settings.file} sets {name}", always=True)
+    return str(settings.options[name])
 
 
 def is_isolated() -> bool:
