@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from tests.support.paths import ROOT
-from tests.support.tools.git import commit
 
 
 SUITE = """\
@@ -46,12 +45,7 @@ def test_sample(case): pass
 def test_table(case): pass
 """
 LONG_SWEEPS = """\
-from pathlib import Path
 import pytest
-
-@pytest.mark.sweep
-@pytest.mark.parametrize("case", sorted(Path.cwd().glob("cases/*")), ids=lambda path: path.name)
-def test_directory(case): pass
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("row", range(100))
@@ -81,7 +75,7 @@ def test_third(node): pass
 
 
 def run_pytest(
-    directory: Path, *options: str, ci: str = "", since: str = ""
+    directory: Path, *options: str, ci: str = "", sample: str = ""
 ) -> subprocess.CompletedProcess[str]:
     """Run the tests in a directory with no other plugin."""
     plugin = "tests.support.plugins.ci_plugin"
@@ -90,7 +84,7 @@ def run_pytest(
         [sys.executable, "-m", "pytest", "-p", plugin, "-o", markers, *options],
         env={
             "CI": ci,
-            "SAMPLE_SINCE": since,
+            "SAMPLE_SWEEPS": sample,
             "PATH": os.environ["PATH"],
             "PYTHONPATH": str(ROOT),
             "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
@@ -155,61 +149,21 @@ def test_sweep_is_slow_except_for_its_sample(selection: str, cases: str, tmp_pat
     assert re.findall(r"\[(\w)\]", result.stdout) == list(cases)
 
 
-@pytest.fixture
-def release(tmp_path: Path) -> str:
-    """Commit long sweeps, one of them over 100 directories, and return the commit."""
-    (tmp_path / "test_sweeps.py").write_text(LONG_SWEEPS)
-    for number in range(100):
-        write_case(tmp_path / f"cases/{number:02}/case.json")
-    return commit(tmp_path, "release: 1.0.0")
+def sample(directory: Path, sweeps: str, setting: str) -> list[set[str]]:
+    """Return the selected rows of each test in a text such as `LONG_SWEEPS`."""
+    (directory / "test_sweeps.py").write_text(sweeps)
+    output = run_pytest(directory, "--collect-only", "-q", sample=setting).stdout
+    return [set(re.findall(rf"test_{name}\[(\w+)\]", output)) for name in ("row", "unsampled")]
 
 
-def write_case(file: Path, text: str = "{}") -> None:
-    file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_text(text)
+def test_sample_is_about_a_tenth_and_stays_the_same_if_a_case_is_added(tmp_path: Path) -> None:
+    rows, unsampled = sample(tmp_path, LONG_SWEEPS, "true")
+
+    more_rows, _ = sample(tmp_path, LONG_SWEEPS.replace("100", "101"), "true")
+
+    assert (5 <= len(rows) <= 20, len(unsampled)) == (True, 100)
+    assert more_rows - {"100"} == rows
 
 
-def sample(directory: Path, since: str) -> dict[str, set[str]]:
-    """Return the selected cases of each test in `LONG_SWEEPS`."""
-    output = run_pytest(directory, "--collect-only", "-q", since=since).stdout
-    names = ("directory", "row", "unsampled")
-    return {name: set(re.findall(rf"test_{name}\[(\w+)\]", output)) for name in names}
-
-
-def test_sample_is_fixed_and_has_each_new_or_changed_case(release: str, tmp_path: Path) -> None:
-    before = sample(tmp_path, release)
-    edited = min({f"{number:02}" for number in range(100)} - before["directory"])
-    write_case(tmp_path / "cases" / edited / "pods/web.yaml")
-    commit(tmp_path, "tests: change a case")
-    write_case(tmp_path / "cases/new/case.json")
-
-    after = sample(tmp_path, release)
-
-    assert 5 <= len(before["directory"]) <= 20
-    assert 5 <= len(before["row"]) <= 20
-    assert len(before["unsampled"]) == 100
-    assert after == before | {"directory": before["directory"] | {edited, "new"}}
-
-
-@pytest.mark.parametrize(
-    ("file", "whole"),
-    [
-        ("test_sweeps.py", {"directory", "row", "unsampled"}),
-        ("examples/kubernetes/new.yaml", {"row", "unsampled"}),
-        ("tests/support/table.py", {"row", "unsampled"}),
-        ("tests/data/vectors/rows.json", {"row", "unsampled"}),
-    ],
-)
-def test_sweep_runs_whole_if_its_table_may_have_changed(
-    file: str, whole: set[str], release: str, tmp_path: Path
-) -> None:
-    write_case(tmp_path / file, LONG_SWEEPS + "# changed\n")
-
-    selected = sample(tmp_path, release)
-
-    assert {name for name, cases in selected.items() if len(cases) == 100} == whole
-
-
-@pytest.mark.usefixtures("release")
 def test_nothing_is_sampled_by_default(tmp_path: Path) -> None:
-    assert [len(cases) for cases in sample(tmp_path, since="").values()] == [100, 100, 100]
+    assert list(map(len, sample(tmp_path, LONG_SWEEPS, ""))) == [100, 100]

@@ -22,28 +22,25 @@ run = "sh step first"
 [left]
 run = "sh step left"
 shared = true
-paths = ["core"]
 
 [right]
 run = "sh step right"
 shared = true
-paths = ["kill/path.py"]
 
 [long]
 run = "sh step long"
 only_full = true
-paths = ["core"]
 
 [last]
 run = "sh step last"
 """
-STEP = 'echo "ran $1 CI=$CI since=$SAMPLE_SINCE slot=$GUEST_SLOT"; test ! -e "../fail-$1"\n'
+STEP = 'echo "ran $1 CI=$CI sample=$SAMPLE_SWEEPS slot=$GUEST_SLOT"; test ! -e "../fail-$1"\n'
 LANDING = {"first", "left", "right", "last"}
 
 
 def collect(command: str) -> set[str]:
     """Return the tests that a command would run in .ci/full."""
-    variables = {"CI": "true", "SAMPLE_SINCE": "", "PYTEST_ADDOPTS": "--collect-only -q"}
+    variables = {"CI": "true", "SAMPLE_SWEEPS": "", "PYTEST_ADDOPTS": "--collect-only -q"}
     # The make that runs this test must not pass on its own PYTEST_ARGS.
     variables |= {"MAKEFLAGS": "", "PYTEST_ARGS": ""}
     output = subprocess.check_output(
@@ -61,31 +58,10 @@ def test_each_test_belongs_to_a_step() -> None:
     assert set().union(*selected) == everything
 
 
-@pytest.mark.parametrize("name", [name for name, step in STEPS.items() if step.paths])
-def test_each_path_of_a_step_exists(name: str) -> None:
-    assert [path for path in STEPS[name].covered_paths if not (ROOT / path).exists()] == []
+def test_every_change_is_tested_on_the_guests_for_the_writer_and_the_kill_path() -> None:
+    at_each_landing = {name for name, step in STEPS.items() if not step.only_full}
 
-
-@pytest.mark.parametrize(
-    ("file", "name"),
-    [
-        ("memqos/adapters/fs/files.py", "kubelet"),
-        ("memqos/adapters/node/checkpoint/rebaseline.py", "kubelet"),
-        ("memqos/adapters/node/checkpoint/writer.py", "kubelet"),
-        ("memqos/memory_manager/checkpoint/encoder.py", "kubelet"),
-        ("cli/memqos_cli/options/oom.py", "kill"),
-        ("tests/guest/scripts/node.py", "kill"),
-        ("tests/guest/test_kill.py", "kill"),
-        ("memqos/adapters/oom/kill.py", "kill"),
-        ("memqos/adapters/oom/watcher.py", "kill"),
-        ("memqos/core/victim.py", "kill"),
-        ("memqos/oom/handler.py", "kill"),
-    ],
-)
-def test_writer_and_kill_path_select_their_guests(file: str, name: str) -> None:
-    assert (ROOT / file).is_file()
-    assert any(Path(file).is_relative_to(path) for path in STEPS[name].covered_paths)
-    assert not STEPS[name].only_full
+    assert at_each_landing >= {"kubelet", "cluster-node", "cluster", "audit", "kill"}
 
 
 @pytest.mark.parametrize(
@@ -110,13 +86,11 @@ def test_secrets_writer_and_kill_path_are_never_sampled(pattern: str) -> None:
 
 @pytest.fixture
 def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Enter a directory that has the small table, and the files that it names."""
+    """Enter a directory that has the small table, and the script that it names."""
     files = {
         ".ci/steps.toml": SMALL_TABLE,
         ".gitignore": ".cache\n",
         "step": STEP,
-        "core/drift.py": "drift\n",
-        "kill/path.py": "kill\n",
     }
     root = tmp_path / "project"
     for name, text in files.items():
@@ -129,7 +103,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def ci(*arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [sys.executable, "-m", "hack.ci.main", *arguments],
-        env=os.environ | {"PYTHONPATH": str(ROOT), "SAMPLE_SINCE": "inherited"},
+        env=os.environ | {"PYTHONPATH": str(ROOT), "SAMPLE_SWEEPS": "inherited"},
         capture_output=True,
         text=True,
         check=False,
@@ -140,65 +114,12 @@ def ran(result: subprocess.CompletedProcess[str]) -> set[str]:
     return set(re.findall(r"ran (\w+) CI=true", result.stdout))
 
 
-@pytest.mark.parametrize("is_committed", [True, False])
-@pytest.mark.parametrize(
-    ("file", "selected"),
-    [
-        ("core/drift.py", {"left"}),
-        ("core/new.py", {"left"}),
-        ("core.md", set()),
-        ("kill/path.py", {"right"}),
-        ("kill/other.py", set()),
-    ],
-)
-def test_run_takes_the_steps_whose_paths_changed_since_the_release(
-    file: str, selected: set[str], is_committed: bool, project: Path
-) -> None:
-    release = commit(project, "release: 1.0.0")
-    commit(project, "area: nothing")
-    (project / file).write_text("changed\n")
-    if is_committed:
-        commit(project, "area: change")
-
-    result = ci("run")
-
-    assert (result.returncode, ran(result)) == (0, {"first", "last"} | selected)
-    assert f"since={release}" in result.stdout
-    assert (".ci/full long" in result.stdout) == ("left" in selected)
-
-
-def test_file_that_is_moved_away_counts_as_a_change(project: Path) -> None:
-    commit(project, "release: 1.0.0")
-    (project / "kill/path.py").rename(project / "elsewhere.py")
-    commit(project, "area: move")
-
-    assert ran(ci("run")) == {"first", "right", "last"}
-
-
-def test_release_commit_is_checked_for_all_changes_since_the_previous_one(project: Path) -> None:
-    commit(project, "release: 1.0.0")
-    (project / "kill/path.py").write_text("changed\n")
-    commit(project, "kill: change")
-    commit(project, "release: 1.1.0")
-
-    assert ran(ci("run")) == {"first", "right", "last"}
-
-    commit(project, "area: change")
-
-    assert ran(ci("run")) == {"first", "last"}
-
-
-@pytest.mark.parametrize("subjects", [(), ("release: 1.0.0",), ("area: one", "area: two")])
-def test_run_takes_every_guest_and_no_sample_without_an_earlier_release(
-    subjects: tuple[str, ...], project: Path
-) -> None:
-    for subject in subjects:
-        commit(project, subject)
-
+@pytest.mark.usefixtures("project")
+def test_run_takes_the_same_steps_and_a_sample_without_git() -> None:
     result = ci("run")
 
     assert (result.returncode, ran(result)) == (0, LANDING)
-    assert set(re.findall(r"since=(\S*)", result.stdout)) == {""}
+    assert set(re.findall(r"sample=(\S*)", result.stdout)) == {"true"}
 
 
 @pytest.mark.usefixtures("project")
@@ -209,7 +130,7 @@ def test_full_runs_and_times_every_step_without_a_sample() -> None:
     assert (result.returncode, result.stderr) == (0, "")
     assert ran(result) == LANDING | {"long"}
     assert set(timed) == ran(result) | {"in total"}
-    assert set(re.findall(r"since=(\S*)", result.stdout)) == {""}
+    assert set(re.findall(r"sample=(\S*)", result.stdout)) == {""}
 
 
 def test_shared_steps_run_at_once_in_different_slots(project: Path) -> None:
@@ -255,12 +176,12 @@ def test_continue_skips_only_the_steps_whose_last_run_passed_at_this_commit(proj
 
 def test_run_with_uncommitted_changes_is_not_remembered(project: Path) -> None:
     commit(project, "area: change")
-    (project / "core/new.py").touch()
+    (project / "new.py").touch()
     ci("full")
 
     assert ci("full", "--continue").returncode == 2
 
-    (project / "core/new.py").unlink()
+    (project / "new.py").unlink()
 
     assert ran(ci("full", "--continue")) == LANDING | {"long"}
 

@@ -1,5 +1,6 @@
 """Choose the steps of .ci/run and .ci/full. Both start this in the project's root."""
 
+import subprocess
 import sys
 import time
 from collections.abc import Iterable, Iterator, Sequence
@@ -7,7 +8,6 @@ from pathlib import Path
 
 import click
 
-from hack.ci.history import changed_paths, clean_commit, last_release
 from hack.ci.steps import Result, Step, read_steps, run_steps
 
 
@@ -22,27 +22,12 @@ _list_option = click.option(
 @click.command()
 @_list_option
 def run(only_list: bool) -> None:
-    """Run the steps that the changes since the last release need."""
-    root = Path.cwd()
-    needed = read_steps(root)
-    release = last_release(root)
-    if release:
-        changed = changed_paths(root, release)
-        needed = [
-            step
-            for step in needed
-            if not step.paths or any(root / path in changed for path in step.covered_paths)
-        ]
-    else:
-        click.echo("Git shows no earlier release, so everything counts as changed.")
-    if left_out := [step.name for step in needed if step.only_full]:
-        click.echo(f"The changes also concern these steps: .ci/full {' '.join(left_out)}")
-
-    steps = [step for step in needed if not step.only_full]
+    """Run the steps that every change must pass, with a fixed sample of each sweep."""
+    steps = [step for step in read_steps(Path.cwd()) if not step.only_full]
     if only_list:
         _print_steps(steps)
     else:
-        _finish(run_steps(steps, _IN_CI | {"SAMPLE_SINCE": release or ""}))
+        _finish(run_steps(steps, _IN_CI | {"SAMPLE_SWEEPS": "true"}))
 
 
 @click.command()
@@ -60,7 +45,7 @@ def full(names: tuple[str, ...], skip_passed: bool, only_list: bool) -> None:
     if names:
         steps = [step for step in steps if step.name in names]
 
-    commit = clean_commit(root)
+    commit = _clean_commit()
     passed = root / ".cache" / "passed-steps" / commit if commit else None
     if skip_passed:
         if passed is None:
@@ -70,8 +55,15 @@ def full(names: tuple[str, ...], skip_passed: bool, only_list: bool) -> None:
     if only_list:
         _print_steps(steps)
     else:
-        results = run_steps(steps, _IN_CI | {"SAMPLE_SINCE": ""})
+        results = run_steps(steps, _IN_CI | {"SAMPLE_SWEEPS": ""})
         _finish(_record(results, passed) if passed else results)
+
+
+def _clean_commit() -> str | None:
+    """Return HEAD, or None if the files differ from it or Git cannot show it."""
+    script = 'test -z "$(git status --porcelain)" && git rev-parse HEAD'
+    result = subprocess.run(["/bin/sh", "-c", script], capture_output=True, text=True, check=False)
+    return result.stdout.strip() if result.returncode == 0 else None
 
 
 def _record(results: Iterable[Result], directory: Path) -> Iterator[Result]:

@@ -1,12 +1,11 @@
 """Read the table of steps in .ci/steps.toml, and run steps on two cores."""
 
 import os
-import re
 import subprocess
 import threading
 import time
 import tomllib
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from itertools import groupby
 from pathlib import Path
@@ -16,31 +15,14 @@ import click
 from attrs import frozen
 
 
-_GUEST_HARNESS = (
-    "tests/guest/conftest.py",
-    "tests/guest/machine",
-    "tests/guest/scripts",
-    "tests/support/guest",
-)
-
-
 @frozen
 class Step:
     """One entry of the table, which explains the fields."""
 
     name: str
     run: str
-    paths: Sequence[str] = ()
     only_full: bool = False
     shared: bool = False
-
-    @property
-    def covered_paths(self) -> list[str]:
-        """The paths whose change calls for the step: `paths`, its own tests and their harness."""
-        # Matches "tests/guest/test_kill.py".
-        own_tests = re.findall(r"\btests/[\w/.]+", self.run)
-        harness = _GUEST_HARNESS if "test-guest" in self.run else ()
-        return [*self.paths, *own_tests, *harness]
 
 
 class Result(NamedTuple):

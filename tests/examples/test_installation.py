@@ -65,7 +65,7 @@ def test_make_demo_installs_only_runtime_dependencies(clone: Path) -> None:
     assert verdicts(output) == ["OK", "FAIL", "OK", "OK", "OK", "FAIL", "FAIL", "OK"]
     assert not (clone / ".venv/bin/pytest").exists()
     # The test suite cannot run itself, so CI must.
-    at_each_landing = [step.run for step in read_steps(ROOT) if not (step.paths or step.only_full)]
+    at_each_landing = [step.run for step in read_steps(ROOT) if not step.only_full]
     for command in (make_test, make_lint):
         assert command.partition("#")[0].strip() in at_each_landing
 

@@ -1,38 +1,24 @@
 """A pytest plugin that selects the tests that can run, and ends a module whose guest is stuck.
 
-If CI=true, it also fails a skipped test, and lists the slowest tests. If SAMPLE_SINCE names a
-commit, it runs only a sample of the sweeps' cases that have not changed since then.
+If CI=true, it also fails a skipped test, and lists the slowest tests. If SAMPLE_SWEEPS=true, it
+runs only a fixed sample of each sweep's slow cases.
 """
 
 import os
 import zlib
 from collections import defaultdict
 from collections.abc import Generator
-from pathlib import Path
 from subprocess import TimeoutExpired
 
 import pytest
 
-from hack.ci.history import changed_paths
 from tests.support.guest.machine import GuestError, kill_guest
-from tests.support.paths import DATA, ROOT
 
 
 _IN_CI = os.environ.get("CI") == "true"
-_SAMPLE_SINCE = os.environ.get("SAMPLE_SINCE")
+_SAMPLES_SWEEPS = os.environ.get("SAMPLE_SWEEPS") == "true"
 #: The sample has about one in this many cases.
 _SAMPLE_STEP = 10
-#: The places from which a sweep can take its cases without naming a path in its parameters.
-_SHARED_TABLES = (
-    "docs/inputs.md",
-    "examples",
-    "tests/support",
-    *(
-        directory.relative_to(ROOT)
-        for directory in DATA.glob("*/")
-        if directory.name not in ("reports", "screens")  # Nearly every change adds to these.
-    ),
-)
 #: What a test raises if its guest or API server hangs or has crashed.
 _NO_RESPONSE = (ConnectionError, GuestError, TimeoutError, TimeoutExpired)
 #: The name of the test in which a module got stuck.
@@ -57,9 +43,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         if (os.geteuid() != 0 and item.get_closest_marker("root"))
         or (_IN_CI and item.get_closest_marker("source_build"))
     }
-    if _SAMPLE_SINCE:
-        changed = changed_paths(config.rootpath, _SAMPLE_SINCE)
-        deselected.update(case for case in slow_cases if not _is_in_sample(case, changed))
+    if _SAMPLES_SWEEPS:
+        deselected.update(case for case in slow_cases if not _is_in_sample(case))
     config.hook.pytest_deselected(items=list(deselected))
     items[:] = [item for item in items if item not in deselected]
 
@@ -78,15 +63,8 @@ def _slow_cases(items: list[pytest.Item]) -> list[pytest.Item]:
     return slow_cases
 
 
-def _is_in_sample(case: pytest.Item, changed: frozenset[Path]) -> bool:
-    """Take a case that may be new or changed, and choose among the others by their names.
-
-    A sample that differed between commits could reject a change for an older fault.
-    """
-    paths = [value for value in case.callspec.params.values() if isinstance(value, Path)]
-    sources = (case.path, *(paths or _SHARED_TABLES))
-    if any(case.config.rootpath / source in changed for source in sources):
-        return True
+def _is_in_sample(case: pytest.Item) -> bool:
+    """Choose by name. A sample that varied could reject a change for an older fault."""
     return zlib.crc32(case.nodeid.encode()) % _SAMPLE_STEP == 0
 
 
