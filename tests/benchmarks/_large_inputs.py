@@ -249,6 +249,7 @@ def as_k0s(journal: Iterable[str]) -> Iterator[str]:
 
 def as_json(journal: Iterable[str]) -> Iterator[str]:
     """Convert a journal from text to the format of journalctl -o json."""
+    rng = random.Random(0)
     lines = (line for piece in journal for line in piece.splitlines())
     for number, line in enumerate(lines):
         _, _, _, node, writer, message = line.split(" ", 5)
@@ -263,7 +264,9 @@ def as_json(journal: Iterable[str]) -> Iterator[str]:
             "SYSLOG_IDENTIFIER": program,
             "MESSAGE": message,
         }
-        yield json.dumps(record, separators=(",", ":")) + "\n"
+        # journalctl takes the fields from a hash table, so each record has another order.
+        shuffled = dict(rng.sample(list(record.items()), len(record)))
+        yield json.dumps(shuffled, separators=(",", ":")) + "\n"
 
 
 def _oom_report() -> tuple[str, ...]:

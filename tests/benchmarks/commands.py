@@ -187,12 +187,9 @@ def validate_journal(directory: Path, megabytes: int) -> Command:
     return (*MEMQOS, "validate-checkpoint", write_mixed_journal(directory, megabytes))
 
 
-def split_lines(path: Path) -> Command:
-    return (sys.executable, "-c", "import sys\nfor line in open(sys.argv[1]): line.split()", path)
-
-
 def split_journal(directory: Path, megabytes: int) -> Command:
-    return split_lines(write_mixed_journal(directory, megabytes))
+    script = "import sys\nfor line in open(sys.argv[1]): line.split()"
+    return (sys.executable, "-c", script, write_mixed_journal(directory, megabytes))
 
 
 def write_json_journal(directory: Path, megabytes: int) -> Path:
@@ -207,8 +204,9 @@ def explain_json_journal(directory: Path, megabytes: int) -> Command:
     return (*MEMQOS, "explain-oom", write_json_journal(directory, megabytes))
 
 
-def split_json_journal(directory: Path, megabytes: int) -> Command:
-    return split_lines(write_json_journal(directory, megabytes))
+def decode_json_journal(directory: Path, megabytes: int) -> Command:
+    script = "import json, sys\nfor line in open(sys.argv[1]): json.loads(line)"
+    return (sys.executable, "-c", script, write_json_journal(directory, megabytes))
 
 
 def replay_oom(directory: Path, samples: int) -> Command:
@@ -259,7 +257,7 @@ COMPARISONS = (
     ),
     (
         Case("`explain-oom`, {} MB of a journal in JSON", explain_json_journal, 100),
-        Case("Python splitting each line into words", split_json_journal, 100),
+        Case("Python calling `json.loads` on each line", decode_json_journal, 100),
     ),
     versus_tenth(Case("`audit-cgroups`, {} pods", audit_cgroups, 250)),
     versus_tenth(Case("`explain-oom`, {} kills", explain_oom, 1000)),
