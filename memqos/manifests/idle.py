@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from memqos.manifests.owners import REPLICATING_KINDS
 from memqos.manifests.pod import Pod, workload_object
 
 
@@ -14,10 +13,7 @@ _KINDS_THAT_END: Final = ("Job", "ReplicaSet")
 
 
 def idle_pods(pods: Iterable[Pod]) -> list[Pod]:
-    """Return the template, or else the newest pod, of each such workload.
-
-    Those are the CronJobs between two runs, and the workloads that are scaled to zero.
-    """
+    """Return each template that is scaled to zero, and the newest pod of each idle CronJob."""
     active, inactive = [], []
     for pod in pods:
         if pod.active:
@@ -26,7 +22,7 @@ def idle_pods(pods: Iterable[Pod]) -> list[Pod]:
             inactive.append(pod)
     if not inactive:
         return []
-    inactive.sort(key=lambda pod: (pod.kind != "Pod", pod.created or 0))
+    inactive.sort(key=lambda pod: pod.created or 0)
     by_workload = {workload_object(pod): pod for pod in inactive}
     for pod in active:
         by_workload.pop(workload_object(pod), None)
@@ -35,5 +31,6 @@ def idle_pods(pods: Iterable[Pod]) -> list[Pod]:
 
 def _will_run_again(pod: Pod) -> bool:
     if pod.kind == "Pod":
-        return pod.owner_kind in REPLICATING_KINDS and pod.owner_kind not in _KINDS_THAT_END
+        # An evicted pod can outlast its revision, while the new pods run on other nodes.
+        return pod.owner_kind == "CronJob"
     return pod.kind not in _KINDS_THAT_END

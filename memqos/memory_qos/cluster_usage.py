@@ -90,7 +90,10 @@ def check_stalls(plan: Plan, usage: NodeUsage, shared: AllNodes) -> Plan:
         plan = checked if shared.peaks else plan
         findings = map(_with_caveat, checked.report.findings)
         plan = evolve(plan, report=evolve(plan.report, findings=findings))
-    return evolve(plan, report=plan.report + Report(findings=warnings))
+    # The memory.high of a pod already explains why its containers wait.
+    explained = {pod.path for pod in plan.pods if (pod.uid, None) in above_high}
+    unexplained = (finding for finding in warnings if finding.pod not in explained)
+    return evolve(plan, report=plan.report + Report(findings=unexplained))
 
 
 def _unreclaimed_bytes(target: Target, reading: Usage) -> int:

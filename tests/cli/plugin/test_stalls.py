@@ -279,6 +279,26 @@ def test_rules_accept_pressure_and_peaks_but_no_present_stall(
     assert (code in [item.code for item in report.findings]) != is_accepted
 
 
+def test_container_that_is_above_memory_high_now_precedes_one_whose_peak_is() -> None:
+    peaks = response(peak("shop/ads-5d8f7c9b6-x2x7k", 1000), peak("shop/web-5d8f7c9b6-x2x7k", 50))
+    summary = {"pods": [IDLE.stats("ads"), Reading(930, 930, 931).stats("web")]}
+
+    status = evaluate(
+        summary, pods=[make_pod("ads"), make_pod("web")], peaks=parse_peaks(peaks, "")
+    )
+
+    assert "shop/web" in screen_lines(status)[0]
+
+
+def test_stall_at_the_memory_high_of_a_pod_is_reported_once() -> None:
+    pod = make_pod("web")
+    pod["spec"]["resources"] = pod["spec"]["containers"][0].pop("resources")
+
+    status = evaluate(STUCK, pods=[pod])
+
+    assert [(item.code, item.container) for item in about_usage(status)] == [(LIVELOCK, None)]
+
+
 def test_every_stalled_workload_is_on_the_screen_with_its_limit() -> None:
     names = [f"app{number}" for number in range(30)]
 

@@ -103,7 +103,7 @@ def test_workload_that_is_scaled_to_zero_is_judged_but_takes_no_room(
 
 
 @ROUTES
-@pytest.mark.parametrize("owner", [(), ("Job", "once")])
+@pytest.mark.parametrize("owner", [(), ("Job", "once"), ("ReplicaSet", "once")])
 def test_finished_pod_that_may_never_run_again_is_only_named(check: Any, owner: Any) -> None:
     finished = make_pod("once-x2x7k", *owner, phase="Succeeded")
 

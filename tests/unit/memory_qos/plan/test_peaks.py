@@ -171,7 +171,13 @@ def test_container_without_a_limit_is_listed_if_the_nodes_size_is_unknown() -> N
 def test_only_container_is_compared_with_the_values_of_its_pod(
     config: Any, mib: int, found: list[str], status: str
 ) -> None:
-    pod = workload("db", None, None, resources=sized("100Mi", "300Mi")["resources"])
+    pod = workload(
+        "db",
+        None,
+        None,
+        resources=sized("100Mi", "300Mi")["resources"],
+        initContainers=[sized(None, None, "setup")],
+    )
 
     report = plan_with([pod], peak("shop/db-0", mib), config=config).report
 
