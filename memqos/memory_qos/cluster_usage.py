@@ -20,7 +20,7 @@ from memqos.memory_qos.livelock import PRESSURE_LIVELOCK, stuck_percent
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.peaks import Peaks
 from memqos.memory_qos.plan.swap_checks import HARMLESS_OVERAGE
-from memqos.memory_qos.plan.throttled import Target, throttling_targets
+from memqos.memory_qos.plan.throttled import Consumer, memory_consumers
 from memqos.memory_qos.plan.usage import NO_WAITING, NodeUsage, Usage, Waiting
 from memqos.memory_qos.plan.usage_checks import HighestLimits, highest_limits, preview_usage
 from memqos.memory_qos.plan.workload_peaks import WorkloadPeaks, match_peaks
@@ -67,22 +67,22 @@ def survey_pods(pods: Sequence[Pod], peaks: Peaks | None, *, has_usage: bool) ->
 def check_stalls(plan: Plan, usage: NodeUsage, shared: AllNodes) -> Plan:
     """Check a reading of the Summary API and any peaks under the plan that is in effect."""
     above_high, warnings = {}, []
-    for target in throttling_targets(plan):
-        reading = usage.readings.get(target.key)
+    for consumer in memory_consumers(plan):
+        reading = usage.readings.get(consumer.key)
         if reading is None:
             continue
-        waiting = usage.waiting.get(target.key, NO_WAITING)
-        unreclaimed = _unreclaimed_bytes(target, reading)
-        stuck = stuck_percent(waiting.avg10, unreclaimed, target.high)
+        waiting = usage.waiting.get(consumer.key, NO_WAITING)
+        unreclaimed = _unreclaimed_bytes(consumer, reading)
+        stuck = stuck_percent(waiting.avg10, unreclaimed, consumer.high)
         if stuck > PRESSURE_LIVELOCK:
-            above_high[target.key] = reading.as_stuck(unreclaimed, stuck)
-        elif target.high and reading.anon_bytes > target.high:
-            above_high[target.key] = reading
+            above_high[consumer.key] = reading.as_stuck(unreclaimed, stuck)
+        elif consumer.high and reading.anon_bytes > consumer.high:
+            above_high[consumer.key] = reading
         elif min(waiting) > PRESSURE_LIVELOCK:
-            if target.container:  # The pressure of a pod only repeats that of its containers.
-                warnings.append(_pressure_finding(plan, target, reading, waiting, shared.limits))
-        elif target.high and unreclaimed > target.high and not usage.measures_pressure:
-            above_high[target.key] = reading
+            if consumer.container:  # The pressure of a pod only repeats that of its containers.
+                warnings.append(_pressure_finding(plan, consumer, reading, waiting, shared.limits))
+        elif consumer.high and unreclaimed > consumer.high and not usage.measures_pressure:
+            above_high[consumer.key] = reading
 
     if above_high or shared.peaks:
         checked = shared.check_usage(plan, evolve(usage, readings=above_high), plan)
@@ -96,14 +96,14 @@ def check_stalls(plan: Plan, usage: NodeUsage, shared: AllNodes) -> Plan:
     return evolve(plan, report=plan.report + Report(findings=unexplained))
 
 
-def _unreclaimed_bytes(target: Target, reading: Usage) -> int:
+def _unreclaimed_bytes(consumer: Consumer, reading: Usage) -> int:
     """Return the working set if it has stayed clearly above memory.high, or else the heap."""
     # Page cache can fill the limit only if the container started before throttling was turned on.
     # Real stalls were 1.1 to 2Mi below their limit, and page cache was within 0.5Mi of it.
-    fills_limit = target.limit is not None and reading.total_bytes + MIB >= target.limit
-    if target.high is None or fills_limit:
+    fills_limit = consumer.limit is not None and reading.total_bytes + MIB >= consumer.limit
+    if consumer.high is None or fills_limit:
         return reading.anon_bytes
-    is_clearly_above = reading.working_set_bytes > target.high * (1 + HARMLESS_OVERAGE)
+    is_clearly_above = reading.working_set_bytes > consumer.high * (1 + HARMLESS_OVERAGE)
     return reading.working_set_bytes if is_clearly_above else reading.anon_bytes
 
 
@@ -114,45 +114,45 @@ def _with_caveat(finding: Finding) -> Finding:
 
 
 def _pressure_finding(
-    plan: Plan, target: Target, reading: Usage, waiting: Waiting, limits: HighestLimits
+    plan: Plan, consumer: Consumer, reading: Usage, waiting: Waiting, limits: HighestLimits
 ) -> Finding:
     """Report a container that has waited. The averages outlast a stall, so it may be over."""
     finding = Finding(
         rule=rules.PRESSURE,
-        pod=target.pod.path,
-        container=target.cgroup.container,
+        pod=consumer.pod.path,
+        container=consumer.cgroup.container,
         summary="a container has waited for memory",
         predicate="has waited for memory",
-        message=f"In pod {target.pod.name}, the container has waited for memory for "
+        message=f"In pod {consumer.pod.name}, the container has waited for memory for "
         f"{waiting.avg60:.0f}% of the last minute.",
         advice=fix(
             f"If it keeps waiting, run 'memqos doctor' on node {plan.node.name}. The node may be "
             "low on memory, or the container may have the memory.high of earlier settings."
         ),
     )
-    bound = _nearest_bound(target, reading.total_bytes)
+    bound = _nearest_bound(consumer, reading.total_bytes)
     if bound is None:
         return finding
 
-    name = "its limit" if bound == target.limit else "its calculated memory.high"
+    name = "its limit" if bound == consumer.limit else "its calculated memory.high"
     usage = f"It uses {format_bytes(reading.total_bytes)}, and {name} is {format_bytes(bound)}."
     finding = evolve(finding, message=f"{finding.message} {usage}")
-    if target.limit is None:
+    if consumer.limit is None:
         return finding
-    pod, container = target.pod, target.cgroup.container
+    pod, container = consumer.pod, consumer.cgroup.container
     reached = ReachedLimit(
-        size_bytes=max(target.limit, limits.get((workload_object(pod), container), 0)),
+        size_bytes=max(consumer.limit, limits.get((workload_object(pod), container), 0)),
         pod=f"{pod.namespace}/{pod.name}",
         manifest=pod,
-        qos=target.cgroup.qos,
+        qos=consumer.cgroup.qos,
         container=container,
         node_bytes=plan.allocatable.status,
     )
     return evolve(finding, advice=unless_streaming(double_limit(reached)))
 
 
-def _nearest_bound(target: Target, usage: int) -> int | None:
+def _nearest_bound(consumer: Consumer, usage: int) -> int | None:
     """Return the memory.high or the limit that a container's usage is near, if any."""
-    bounds = [size for size in (target.high, target.limit) if size]
+    bounds = [size for size in (consumer.high, consumer.limit) if size]
     near = [size for size in bounds if abs(usage - size) <= size * HEADROOM]
     return min(near, key=lambda size: abs(usage - size), default=None)

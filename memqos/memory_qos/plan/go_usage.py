@@ -36,11 +36,11 @@ def settle_go_limits(
         yield from findings
         return
     measured: dict[_Key, Measured] = {
-        (item.target.pod.path, item.target.cgroup.container): item for item in items
+        (item.consumer.pod.path, item.consumer.cgroup.container): item for item in items
     }
 
     def in_workload(finding: Finding) -> _Key:
-        pod = measured[finding.pod, finding.container].target.pod
+        pod = measured[finding.pod, finding.container].consumer.pod
         return workload_object(pod), finding.container
 
     warned = set(map(in_workload, warnings))
@@ -53,7 +53,7 @@ def settle_go_limits(
             yield finding
             continue
         key = finding.pod, finding.container
-        joined[key] = _with_go_limit(plan, measured[key].target.pod, finding)
+        joined[key] = _with_go_limit(plan, measured[key].consumer.pod, finding)
         joined_workloads.add(in_workload(finding))
         yield joined[key]
 
@@ -107,5 +107,5 @@ def _has_headroom(item: Measured, warning: Finding) -> bool:
         return False
     high = warning.evidence["high_bytes"]
     # The containers share their pod's memory.high, and their peaks do not add up.
-    is_shared = high != item.target.high and len(item.target.pod.containers) > 1
+    is_shared = high != item.consumer.high and len(item.consumer.pod.containers) > 1
     return not is_shared and with_headroom(item.largest.usage.anon_bytes) <= high

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from memqos.memory_qos.plan.throttled import Target
+from memqos.memory_qos.plan.throttled import Consumer
 from memqos.memory_qos.plan.usage import Sample
 from memqos.memory_qos.usage_table import HEADROOM, UsageSource
 
@@ -19,7 +19,7 @@ class Measured(NamedTuple):
         killed_pod: See `WorkloadPeaks.kills`.
     """
 
-    target: Target
+    consumer: Consumer
     samples: Sequence[Sample]
     has_ambiguous_peaks: bool
     current_high: int | None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from memqos.memory_qos.plan.throttled import Target
+from memqos.memory_qos.plan.throttled import Consumer
 from memqos.memory_qos.usage_table import PeakPeriod
 from memqos.reporting.advice import Command, Step, fix
 from memqos.reporting.findings import Finding
@@ -30,14 +30,14 @@ def short_period_findings(period: PeakPeriod) -> Iterator[Finding]:
         )
 
 
-def kill_finding(target: Target, pod: str) -> Finding:
+def kill_finding(consumer: Consumer, pod: str) -> Finding:
     """Report a container that was OOM-killed in a pod. Nothing shows how much it needed."""
-    get = "kubectl", "get", "pods,events", "-n", target.pod.namespace, "-o", "json"
+    get = "kubectl", "get", "pods,events", "-n", consumer.pod.namespace, "-o", "json"
     explain = Command(get, pipe_to=("memqos", "explain-oom", "-"))
     return Finding(
         rule=MISSED_PEAK,
-        pod=target.pod.path,
-        container=target.cgroup.container,
+        pod=consumer.pod.path,
+        container=consumer.cgroup.container,
         summary="a container was OOM-killed, which its peak can miss",
         predicate="was OOM-killed, which its peak can miss",
         message=f"The container was OOM-killed in pod {pod}. The spike before a kill is often "

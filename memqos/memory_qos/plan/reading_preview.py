@@ -26,15 +26,15 @@ def preview_readings(
     """List the containers that have a reading, or return None if none has."""
     containers = [
         ContainerUsage(
-            pod=target.pod.path,
-            container=target.cgroup.container,
+            pod=consumer.pod.path,
+            container=consumer.cgroup.container,
             usage_bytes=sample.usage.total_bytes,
             anon_bytes=sample.usage.anon_bytes,
-            request_bytes=target.request,
-            high_bytes=target.high,
-            limit_bytes=target.limit,
+            request_bytes=consumer.request,
+            high_bytes=consumer.high,
+            limit_bytes=consumer.limit,
         )
-        for target, samples, *_ in items
+        for consumer, samples, *_ in items
         for sample in samples
         if sample.source is UsageSource.READING
     ]

@@ -26,7 +26,7 @@ from memqos.memory_qos.model import (
     PlanChange,
     pod_role,
 )
-from memqos.memory_qos.plan.throttled import throttling_targets
+from memqos.memory_qos.plan.throttled import memory_consumers
 
 
 #: The length of each list of containers in a summary.
@@ -96,7 +96,7 @@ def by_least_room(plan: Plan) -> list[ContainerRoom]:
     if not high_by_role:
         return []
     rows: dict[Hashable, ContainerRoom] = {}
-    for pod, cgroup, request, *_ in throttling_targets(plan):
+    for pod, cgroup, request, *_ in memory_consumers(plan):
         if high := high_by_role.get(cgroup.role):
             limit = parse_int(cgroup.files.get("memory.max", "0")) or None
             row = ContainerRoom(pod.path, cgroup.container, request, high, limit)

@@ -19,7 +19,7 @@ from memqos.memory_qos.plan.pod_edits import (
     resize,
     rollout_past,
 )
-from memqos.memory_qos.plan.throttled import Target, limit_for_high, with_headroom
+from memqos.memory_qos.plan.throttled import Consumer, limit_for_high, with_headroom
 from memqos.memory_qos.usage_table import HEADROOM
 from memqos.reporting.advice import Advice, fix
 from memqos.reporting.cautions import CommonCaution
@@ -49,26 +49,26 @@ def needed_limit(plan: Plan, item: Measured) -> int:
     """Return the lowest limit at which none of a container's samples has a finding."""
     anon, working_set = item.largest.usage.anon_bytes, item.working_set_bytes
     limit = ceil(max(anon / (1 - HEADROOM), working_set) / MIB) * MIB
-    if not plan.config.throttles or _requests_its_limit(item.target):
+    if not plan.config.throttles or _requests_its_limit(item.consumer):
         return limit
     high = max(with_headroom(anon), working_set)
-    return max(limit, limit_for_high(plan, item.target.request, high))
+    return max(limit, limit_for_high(plan, item.consumer.request, high))
 
 
-def _requests_its_limit(target: Target) -> bool:
+def _requests_its_limit(consumer: Consumer) -> bool:
     """Return whether a container must keep its request at its limit, to stay unthrottled."""
-    return target.request == target.own_limit and target.pod.requests is None
+    return consumer.request == consumer.own_limit and consumer.pod.requests is None
 
 
 def make_room(item: Measured, new_limit: int) -> Advice:
     """Build the fix that gives a container a new limit, or a larger node if it has none."""
-    target, pod = item.target, item.target.pod
-    if target.own_limit is None:
+    consumer, pod = item.consumer, item.consumer.pod
+    if consumer.own_limit is None:
         return fix(
             "Move the pod to a larger node, because the memory.high of a container without a "
             "limit follows the node's size."
         )
-    container, remarks = container_ref(target.container), _remarks(item)
+    container, remarks = container_ref(consumer.container), _remarks(item)
     victim = pod if any(sample.usage.stuck_percent for sample in item.readings) else None
     cautions = [_MAY_EXCEED_TOTAL] if _has_memory_total(pod) else []
 
@@ -84,7 +84,7 @@ def make_room(item: Measured, new_limit: int) -> Advice:
         advice = fix(" ".join((explanation, *remarks)), side_effects=cautions, changes=changes)
         return in_words(advice, pod)
 
-    if _requests_its_limit(target):
+    if _requests_its_limit(consumer):
         explanation = "Raise the request and the limit, so that the pod keeps its QoS class."
         change = evolve(RAISE_REQUEST_AND_LIMIT, new_request=new_limit)
     else:
@@ -99,7 +99,7 @@ def make_room(item: Measured, new_limit: int) -> Advice:
 
 def _remarks(item: Measured) -> list[str]:
     remarks = []
-    pod, limit, usage = item.target.pod, item.target.ceiling, item.working_set_bytes
+    pod, limit, usage = item.consumer.pod, item.consumer.ceiling, item.working_set_bytes
     if item.current_high and item.current_high < item.largest.usage.anon_bytes:
         remarks.append(_IS_MINIMUM.format(cap="the current memory.high"))
     elif usage <= limit and is_near(usage, limit):

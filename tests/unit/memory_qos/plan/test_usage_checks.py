@@ -7,7 +7,7 @@ import pytest
 from attrs import evolve
 
 from memqos.memory_qos.model import Plan, UsagePreview
-from memqos.memory_qos.plan.throttled import throttling_targets
+from memqos.memory_qos.plan.throttled import memory_consumers
 from memqos.memory_qos.plan.usage import NodeUsage, Usage
 from memqos.memory_qos.plan.usage_checks import NO_TMPFS, preview_usage
 from tests.support.memory_qos.plans import (
@@ -231,9 +231,9 @@ def test_hidden_pod_does_not_hide_the_next_one() -> None:
     plan = planned(HALF, pod(WEB))
     hidden = evolve(plan.pods[0], name="hidden")
 
-    targets = throttling_targets(evolve(plan, pods=(hidden, *plan.pods)))
+    consumers = memory_consumers(evolve(plan, pods=(hidden, *plan.pods)))
 
-    assert [target.pod.name for target in targets] == ["p"]
+    assert [item.pod.name for item in consumers] == ["p"]
 
 
 @pytest.mark.parametrize(
