@@ -22,7 +22,7 @@ from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_qos.audit.auditor import draft_audit
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.planner import draft_plan
+from memqos.memory_qos.plan.node.planner import draft_plan
 from memqos.memory_qos.protection import effective_protection
 from memqos.oom.candidates import select_victim_in_tree
 from memqos.oom.config import parse_oom_config

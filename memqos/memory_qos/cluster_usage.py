@@ -18,12 +18,12 @@ from memqos.manifests.idle import idle_pods
 from memqos.manifests.pod import Pod, workload_object
 from memqos.memory_qos.livelock import PRESSURE_LIVELOCK, stuck_percent
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.peaks import Peaks
-from memqos.memory_qos.plan.swap_checks import HARMLESS_OVERAGE
-from memqos.memory_qos.plan.throttled import Consumer, memory_consumers
-from memqos.memory_qos.plan.usage import NO_WAITING, NodeUsage, Usage, Waiting
-from memqos.memory_qos.plan.usage_checks import HighestLimits, highest_limits, preview_usage
-from memqos.memory_qos.plan.workload_peaks import WorkloadPeaks, match_peaks
+from memqos.memory_qos.plan.node.swap_checks import HARMLESS_OVERAGE
+from memqos.memory_qos.plan.node.throttled import Consumer, memory_consumers
+from memqos.memory_qos.plan.usage.checks import HighestLimits, highest_limits, preview_usage
+from memqos.memory_qos.plan.usage.peaks import Peaks
+from memqos.memory_qos.plan.usage.readings import NO_WAITING, NodeUsage, Usage, Waiting
+from memqos.memory_qos.plan.usage.workload_peaks import WorkloadPeaks, match_peaks
 from memqos.memory_qos.reached_limit import ReachedLimit
 from memqos.memory_qos.sizing import double_limit, unless_streaming
 from memqos.memory_qos.usage_table import HEADROOM

@@ -18,7 +18,7 @@ from memqos.manifests.pod import (
     to_bytes,
 )
 from memqos.manifests.replicas import NO_REPLICAS, Replicas
-from memqos.memory_qos.plan.pod_edits import may_lack_request
+from memqos.memory_qos.plan.sizes.pod_edits import may_lack_request
 
 
 # From this MaxRAMPercentage on, the heap leaves too little of any limit for the rest of a JVM.

@@ -11,7 +11,7 @@ from attrs import evolve
 from memqos.base.quantity import MAX_INT64, format_bytes
 from memqos.manifests.pod import Pod, limits_declared, pod_limit, pod_request
 from memqos.manifests.replicas import FixProgress, Replicas
-from memqos.memory_qos.plan.pod_edits import rollout_past
+from memqos.memory_qos.plan.sizes.pod_edits import rollout_past
 from memqos.memory_qos.reached_limit import ReachedLimit
 from memqos.reporting.advice import Advice, FixState, fix, with_changes, with_remark
 

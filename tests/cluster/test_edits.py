@@ -10,8 +10,8 @@ from attrs import evolve
 from memqos import plan_cgroups
 from memqos.manifests.pod import to_bytes
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.usage import NodeUsage, Usage
-from memqos.memory_qos.plan.usage_checks import preview_usage
+from memqos.memory_qos.plan.usage.checks import preview_usage
+from memqos.memory_qos.plan.usage.readings import NodeUsage, Usage
 from memqos.reporting.findings import expand_findings
 from tests.support.cluster.control_plane import VERSION, ControlPlane
 from tests.support.memory_qos.plans import CASES, FACTOR, GUARANTEED, ON, pod, resources

@@ -8,7 +8,7 @@ import pytest
 
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.memory_qos.audit.auditor import audit_cgroups
-from memqos.memory_qos.plan.comparison import compare_plans
+from memqos.memory_qos.plan.change.comparison import compare_plans
 from memqos.memory_qos.plan.pipeline import plan_cgroups
 from memqos.memory_qos.updates import When
 from memqos.reporting.findings import expand_findings

@@ -62,7 +62,7 @@ from memqos.memory_manager.policy.machine import (
     parse_numa_node,
 )
 from memqos.memory_manager.reports.kubelet_log import explain_startup_log
-from memqos.memory_qos.plan.usage import parse_summary
+from memqos.memory_qos.plan.usage.readings import parse_summary
 from memqos.oom.action_log import parse_actions
 from memqos.oom.recording import replay
 from memqos.repository.charts.chart import Chart

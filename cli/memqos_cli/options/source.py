@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import click
 
-from memqos.memory_qos.plan.usage import NodeUsage
+from memqos.memory_qos.plan.usage.readings import NodeUsage
 from memqos.reporting.findings import Note
 
 

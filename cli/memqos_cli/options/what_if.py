@@ -8,7 +8,7 @@ import click
 
 from memqos.base.qos import ReservationPolicy
 from memqos.errors import InputError
-from memqos.memory_qos.plan.what_if import WhatIf
+from memqos.memory_qos.plan.node.what_if import WhatIf
 from memqos_cli.options.common import option_group
 
 

@@ -22,7 +22,7 @@ from memqos.kubelet.sources.settings.configz import parse_configz
 from memqos.kubelet.sources.settings.fragment import ConfigFragment
 from memqos.manifests.events import SELECT_WARNINGS, concerns_kill
 from memqos.manifests.node import NodeFacts, parse_node
-from memqos.memory_qos.plan.usage import NodeUsage, parse_summary
+from memqos.memory_qos.plan.usage.readings import NodeUsage, parse_summary
 from memqos.reporting.findings import Note
 from memqos.reporting.missing_inputs import MissingInput
 from memqos_cli.options.plugin import (

@@ -45,9 +45,9 @@ from memqos.memory_qos.audit.value_checks import (
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.assumed_version import soften_uncertain_refusal
-from memqos.memory_qos.plan.checks import skipped_for_allocatable
-from memqos.memory_qos.plan.resize_checks import resize_findings
+from memqos.memory_qos.plan.node.assumed_version import soften_uncertain_refusal
+from memqos.memory_qos.plan.node.checks import skipped_for_allocatable
+from memqos.memory_qos.plan.node.resize_checks import resize_findings
 from memqos.reporting.findings import Finding, Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 from memqos.reporting.report import Report

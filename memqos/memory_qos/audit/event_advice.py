@@ -11,7 +11,7 @@ from memqos.manifests.pod import Pod
 from memqos.manifests.replicas import NO_REPLICAS, Replicas
 from memqos.memory_qos.advice import is_systemd_cgroup, unit_changes, with_reset
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
-from memqos.memory_qos.plan.pod_edits import raise_some_limit, resize, rollout_past
+from memqos.memory_qos.plan.sizes.pod_edits import raise_some_limit, resize, rollout_past
 from memqos.memory_qos.reached_limit import ReachedLimit
 from memqos.memory_qos.rollout import unless_limit_is_raised
 from memqos.reporting.advice import (

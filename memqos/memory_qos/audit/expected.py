@@ -37,7 +37,7 @@ from memqos.memory_qos.model import (
     pod_role,
     role_kind,
 )
-from memqos.memory_qos.plan.values import plan_files
+from memqos.memory_qos.plan.node.values import plan_files
 
 
 _DEFAULT_SIZES = {file: parse_size(KERNEL_DEFAULTS[file]) for file in SIZES}

@@ -15,9 +15,9 @@ from memqos.memory_qos.advice import is_systemd_cgroup, unit_changes
 from memqos.memory_qos.audit.audited import PROTECTION, AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.value_checks import LEFTOVERS, allow_for_delay, check_leftovers
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS, role_kind
-from memqos.memory_qos.plan.min_advice import lower_min, node_wide_fix, use_soft_policy
-from memqos.memory_qos.plan.pod_edits import resize, rollout_past
-from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
+from memqos.memory_qos.plan.node.side_effects import guaranteed_losses, with_side_effects
+from memqos.memory_qos.plan.sizes.min_advice import lower_min, node_wide_fix, use_soft_policy
+from memqos.memory_qos.plan.sizes.pod_edits import resize, rollout_past
 from memqos.memory_qos.rollout import unless_request_is_lowered
 from memqos.reporting.advice import Advice, fix, no_action, with_changes, with_remark
 from memqos.reporting.findings import Finding

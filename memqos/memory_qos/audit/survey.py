@@ -27,7 +27,7 @@ from memqos.memory_qos.hierarchy import (
     starts_at_kubepods,
 )
 from memqos.memory_qos.model import KUBEPODS, Plan
-from memqos.memory_qos.plan.checks import validate_and_calculate
+from memqos.memory_qos.plan.node.checks import validate_and_calculate
 from memqos.reporting.findings import Finding, Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 from memqos.reporting.report import Report

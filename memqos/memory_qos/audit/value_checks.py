@@ -29,8 +29,8 @@ from memqos.memory_qos.model import (
     KUBEPODS,
     SYSTEM_RESERVED,
 )
-from memqos.memory_qos.plan.usage import cgroup_usage
-from memqos.memory_qos.plan.values import page_floor
+from memqos.memory_qos.plan.node.values import page_floor
+from memqos.memory_qos.plan.usage.readings import cgroup_usage
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.reporting.advice import Advice, Command, Step, fix, workaround
 from memqos.reporting.findings import Evidence, Finding

@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import frozen
 
 from memqos.cgroup.drivers import Driver
-from memqos.memory_qos.plan.what_if import WhatIf
+from memqos.memory_qos.plan.node.what_if import WhatIf
 
 
 @frozen(kw_only=True)

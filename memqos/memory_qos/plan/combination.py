@@ -15,8 +15,8 @@ from attrs import evolve
 from memqos.base.wording import counted
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.diff import stale_findings
-from memqos.memory_qos.plan.swap_checks import stall_findings
+from memqos.memory_qos.plan.change.diff import stale_findings
+from memqos.memory_qos.plan.node.swap_checks import stall_findings
 from memqos.memory_qos.usage_table import join_tables
 from memqos.reporting.findings import Evidence, Finding
 from memqos.reporting.report import Report

@@ -22,8 +22,8 @@ from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.unknown_input import KubeletObject
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.planner import draft_plan
-from memqos.memory_qos.plan.setting_changes import setting_changes
+from memqos.memory_qos.plan.change.setting_changes import setting_changes
+from memqos.memory_qos.plan.node.planner import draft_plan
 from memqos.reporting.advice import fix
 from memqos.reporting.findings import Finding, Location
 from memqos.reporting.report import Report

@@ -19,8 +19,8 @@ from memqos.manifests.node import NodeFacts, largest_first
 from memqos.manifests.pod import Pod, node_terms
 from memqos.manifests.workload import Workload
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.throttled import NodeSize
-from memqos.memory_qos.plan.values import node_allocatable
+from memqos.memory_qos.plan.node.throttled import NodeSize
+from memqos.memory_qos.plan.node.values import node_allocatable
 from memqos.reporting.findings import Finding, Note, expand_findings
 from memqos.reporting.report import Report
 from memqos.reporting.rules import Severity

@@ -10,9 +10,9 @@ from memqos.errors import InputError, NodeRequestError
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.memory_qos.cluster import cluster_status
 from memqos.memory_qos.cluster_results import ClusterStatus, Proposal
-from memqos.memory_qos.plan.peaks import parse_peaks
-from memqos.memory_qos.plan.usage import parse_summary
-from memqos.memory_qos.plan.what_if import WhatIf
+from memqos.memory_qos.plan.node.what_if import WhatIf
+from memqos.memory_qos.plan.usage.peaks import parse_peaks
+from memqos.memory_qos.plan.usage.readings import parse_summary
 from memqos.reporting.findings import Finding
 from memqos.reporting.missing_inputs import MissingInput
 from memqos.reporting.report import Status

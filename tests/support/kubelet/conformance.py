@@ -27,7 +27,7 @@ from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_qos.config import resolve_config
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.planner import draft_plan
+from memqos.memory_qos.plan.node.planner import draft_plan
 from tests.support.inputs.vectors import machine_of
 
 

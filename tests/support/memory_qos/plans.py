@@ -9,7 +9,7 @@ from memqos.kubelet.config import parse_kubelet_config
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.planner import draft_plan
+from memqos.memory_qos.plan.node.planner import draft_plan
 from memqos.reporting.advice import Advice
 from memqos.reporting.findings import Finding, expand_findings
 

@@ -7,7 +7,7 @@ from attrs import evolve
 
 from memqos.manifests.pod import Pod, ignore_false_mirrors, owner_path
 from memqos.manifests.pod_spec import parse_pod
-from memqos.memory_qos.plan.pod_edits import resize
+from memqos.memory_qos.plan.sizes.pod_edits import resize
 from memqos.reporting.resize import RAISE_LIMIT
 
 

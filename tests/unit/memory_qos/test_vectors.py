@@ -15,7 +15,7 @@ from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
 from memqos.memory_qos.hierarchy import name_cgroups
-from memqos.memory_qos.plan.values import page_floor, plan_files
+from memqos.memory_qos.plan.node.values import page_floor, plan_files
 
 
 VECTORS = Path(__file__).parents[2] / "data" / "vectors" / "memoryqos.json"

@@ -18,7 +18,12 @@ from memqos.memory_qos.model import (
     OtherChange,
     Plan,
 )
-from memqos.memory_qos.plan.summary import SUMMARY_ROWS, by_largest_min, by_least_room, overlays_of
+from memqos.memory_qos.plan.change.summary import (
+    SUMMARY_ROWS,
+    by_largest_min,
+    by_least_room,
+    overlays_of,
+)
 from memqos.memory_qos.updates import When
 from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED
 from memqos_cli.output.memory_qos.labels import size_cell

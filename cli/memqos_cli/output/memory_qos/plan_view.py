@@ -15,8 +15,8 @@ from memqos.base.wording import clause, sentence
 from memqos.manifests.pod import workloads_by_pod
 from memqos.manifests.resolve import NODES_COMBINED
 from memqos.memory_qos.model import UNKNOWN, Plan
-from memqos.memory_qos.plan.planner import HIGH_ESTIMATED
-from memqos.memory_qos.plan.what_if import what_if_note
+from memqos.memory_qos.plan.node.planner import HIGH_ESTIMATED
+from memqos.memory_qos.plan.node.what_if import what_if_note
 from memqos.reporting.findings import Note
 from memqos.reporting.missing_inputs import MissingInput
 from memqos.reporting.report import Status

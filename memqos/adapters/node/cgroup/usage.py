@@ -11,7 +11,7 @@ from memqos.adapters.node.cgroup.tree import read_cgroups, read_facts
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.hierarchy import name_cgroups
-from memqos.memory_qos.plan.usage import NodeUsage, usage_from_cgroups
+from memqos.memory_qos.plan.usage.readings import NodeUsage, usage_from_cgroups
 
 
 def read_usage(host: Host, pods: Sequence[Pod]) -> tuple[NodeFacts, NodeUsage]:

@@ -8,7 +8,7 @@ from memqos.base.qos import QOSClass
 from memqos.base.quantity import format_bytes, format_compared
 from memqos.manifests.events import GET_WARNINGS
 from memqos.manifests.names import is_object_name
-from memqos.memory_qos.plan.pod_edits import resize
+from memqos.memory_qos.plan.sizes.pod_edits import resize
 from memqos.memory_qos.sizing import raise_request
 from memqos.reporting.advice import Advice, command_step, fix
 from memqos.reporting.findings import Finding

@@ -14,8 +14,8 @@ from memqos.manifests.admission import default_requests
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.comparison import compare_plans
-from memqos.memory_qos.plan.planner import draft_plan
+from memqos.memory_qos.plan.change.comparison import compare_plans
+from memqos.memory_qos.plan.node.planner import draft_plan
 from tests.support.commands.cases import CASES
 from tests.support.commands.program import memqos
 from tests.support.inputs.archives import extract_archive

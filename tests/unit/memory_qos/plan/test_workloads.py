@@ -9,7 +9,7 @@ from memqos.errors import InputError
 from memqos.kubelet.sources.files.loader import parse_kubelet
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.comparison import compare_plans
+from memqos.memory_qos.plan.change.comparison import compare_plans
 from memqos.memory_qos.plan.pipeline import plan_cgroups
 from memqos.reporting.rules import Severity
 

@@ -11,7 +11,12 @@ from attrs import evolve
 from memqos.base.qos import ADVISED_RATIO
 from memqos.manifests.pod import pod_limit, pod_request
 from memqos.memory_qos.advice import unit_changes
-from memqos.memory_qos.plan.pod_edits import raise_some_limit, resize, rollout_past, scale_requests
+from memqos.memory_qos.plan.sizes.pod_edits import (
+    raise_some_limit,
+    resize,
+    rollout_past,
+    scale_requests,
+)
 from memqos.memory_qos.rollout import unless_request_is_lowered
 from memqos.memory_qos.sizing import double_limit
 from memqos.reporting.advice import Advice, command_step, fix, only_if, with_changes
