@@ -14,8 +14,8 @@ from memqos.cgroup.drivers import Driver
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import Pod
-from memqos.manifests.pod_spec import parse_pod
+from memqos.manifests.pods.pod import Pod
+from memqos.manifests.pods.spec import parse_pod
 from memqos.memory_manager.reasons import Verdict
 from memqos.memory_manager.remediation.rebaseline import rebaseline
 from memqos.memory_manager.startup.inputs import ValidationInput

@@ -18,17 +18,17 @@ from memqos.base.quantity import NANO
 from memqos.formats.api_fields import has_type
 from memqos.formats.documents import Document
 from memqos.formats.fields import strings_in
-from memqos.manifests.amounts import (
+from memqos.manifests.documents.kinds import DATA_KINDS, is_supported
+from memqos.manifests.documents.objects import APIObject, iterate_containers
+from memqos.manifests.pods.amounts import (
     HUGE_LIMIT_BYTES,
     RUNTIME_MINIMUM_BYTES,
     ResourcesBlock,
     find_resources,
 )
-from memqos.manifests.kinds import DATA_KINDS, is_supported
-from memqos.manifests.objects import APIObject, iterate_containers
-from memqos.manifests.pod import Container, Pod
-from memqos.manifests.pod_spec import resource_errors
-from memqos.manifests.workload import Workload, identify, origin_of
+from memqos.manifests.pods.pod import Container, Pod
+from memqos.manifests.pods.spec import resource_errors
+from memqos.manifests.pods.workload import Workload, identify, origin_of
 
 
 #: A memory request below this can be less than one page.

@@ -19,16 +19,16 @@ from memqos.formats.documents import Document
 from memqos.formats.fields import list_at, lookup, text_at
 from memqos.manifests.config_maps import ConfigMaps, ConfigMapUser
 from memqos.manifests.definitions import Environments
-from memqos.manifests.kinds import is_supported
-from memqos.manifests.names import is_object_name
+from memqos.manifests.documents.kinds import is_supported
+from memqos.manifests.documents.names import is_object_name
+from memqos.manifests.documents.objects import APIObject, iterate_containers
 from memqos.manifests.object_amounts import find_blocks
-from memqos.manifests.objects import APIObject, iterate_containers
-from memqos.manifests.pod import NO_RESOURCES, Container, ContainerRole, Pod, Resources
-from memqos.manifests.pod_spec import parse_amounts, resource_errors
-from memqos.manifests.runtime_sizes import read_runtime_settings
+from memqos.manifests.pods.pod import NO_RESOURCES, Container, ContainerRole, Pod, Resources
+from memqos.manifests.pods.spec import parse_amounts, resource_errors
+from memqos.manifests.pods.volumes import SmallVolume, VolumeSizeError, small_volumes
+from memqos.manifests.pods.workload import Workload, ignore_annotations, option_path
+from memqos.manifests.runtimes.sizes import read_runtime_settings
 from memqos.manifests.unknown_input import UnknownFields
-from memqos.manifests.volumes import SmallVolume, VolumeSizeError, small_volumes
-from memqos.manifests.workload import Workload, ignore_annotations, option_path
 from memqos.reporting.findings import Location
 
 

@@ -12,14 +12,14 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from memqos.formats.documents import Document
 from memqos.formats.fields import lookup
-from memqos.manifests.amounts import LAST_APPLIED
-from memqos.manifests.events import is_empty_list
-from memqos.manifests.jvm import JVM
-from memqos.manifests.launches import OPTION_FIELDS
-from memqos.manifests.nodejs import NODE
-from memqos.manifests.objects import iterate_objects
-from memqos.manifests.pod_spec import CONTAINER_FIELDS
-from memqos.manifests.runtime_sizes import RuntimeSize, read_runtime_settings
+from memqos.manifests.documents.events import is_empty_list
+from memqos.manifests.documents.objects import iterate_objects
+from memqos.manifests.pods.amounts import LAST_APPLIED
+from memqos.manifests.pods.spec import CONTAINER_FIELDS
+from memqos.manifests.runtimes.jvm import JVM
+from memqos.manifests.runtimes.launches import OPTION_FIELDS
+from memqos.manifests.runtimes.nodejs import NODE
+from memqos.manifests.runtimes.sizes import RuntimeSize, read_runtime_settings
 
 
 def encode_pod_list(documents: Iterable[Document], node_name: str | None = None) -> Iterator[str]:

@@ -17,11 +17,11 @@ from memqos.errors import EncryptedError, FileKind, InputError
 from memqos.formats.api_fields import FieldValidation, has_known_field, has_type, unknown_fields
 from memqos.formats.documents import Document
 from memqos.formats.fields import lookup, strings_in
-from memqos.manifests.amounts import is_compose, resembles_resources
 from memqos.manifests.custom_resources import seems_to_create_pods
+from memqos.manifests.documents.kinds import POLICY_KINDS, creates_no_pods, nearest_kind
+from memqos.manifests.documents.objects import APIObject, is_manifest
 from memqos.manifests.gitops import deployer_in_other_case
-from memqos.manifests.kinds import POLICY_KINDS, creates_no_pods, nearest_kind
-from memqos.manifests.objects import APIObject, is_manifest
+from memqos.manifests.pods.amounts import is_compose, resembles_resources
 from memqos.reporting.advice import fix
 from memqos.reporting.findings import Finding, Location, Note
 from memqos.reporting.rules.manifests import NOT_CHECKED

@@ -14,8 +14,8 @@ from attrs import evolve
 
 from memqos.base._util import group_by
 from memqos.base.quantity import MIB, format_bytes
-from memqos.manifests.idle import idle_pods
-from memqos.manifests.pod import Pod, workload_object
+from memqos.manifests.pods.idle import idle_pods
+from memqos.manifests.pods.pod import Pod, workload_object
 from memqos.memory_qos.livelock import PRESSURE_LIVELOCK, stuck_percent
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.node.swap_checks import HARMLESS_OVERAGE

@@ -20,7 +20,7 @@ from memqos.cgroup.paths import (
     parse_stray_name,
 )
 from memqos.errors import InputError
-from memqos.manifests.pod import Pod, ignore_false_mirrors
+from memqos.manifests.pods.pod import Pod, ignore_false_mirrors
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.reporting.findings import Finding
 

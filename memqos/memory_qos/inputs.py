@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from memqos.formats.client_objects import ManifestInput, is_object
 from memqos.manifests.manifest_set import ManifestSet
-from memqos.manifests.pod import Pod
+from memqos.manifests.pods.pod import Pod
 from memqos.manifests.reader import Manifests, read_argument
 
 

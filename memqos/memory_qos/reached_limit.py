@@ -8,8 +8,8 @@ from attrs import frozen
 
 from memqos.base.qos import QOSClass
 from memqos.base.quantity import MAX_INT64
-from memqos.manifests.names import is_pod_reference
-from memqos.manifests.pod import (
+from memqos.manifests.documents.names import is_pod_reference
+from memqos.manifests.pods.pod import (
     Container,
     Pod,
     limit_bytes_of,
@@ -17,7 +17,7 @@ from memqos.manifests.pod import (
     pod_limit,
     to_bytes,
 )
-from memqos.manifests.replicas import NO_REPLICAS, Replicas
+from memqos.manifests.pods.replicas import NO_REPLICAS, Replicas
 from memqos.memory_qos.plan.sizes.pod_edits import may_lack_request
 
 

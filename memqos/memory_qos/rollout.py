@@ -9,8 +9,8 @@ from __future__ import annotations
 from attrs import evolve
 
 from memqos.base.quantity import MAX_INT64, format_bytes
-from memqos.manifests.pod import Pod, limits_declared, pod_limit, pod_request
-from memqos.manifests.replicas import FixProgress, Replicas
+from memqos.manifests.pods.pod import Pod, limits_declared, pod_limit, pod_request
+from memqos.manifests.pods.replicas import FixProgress, Replicas
 from memqos.memory_qos.plan.sizes.pod_edits import rollout_past
 from memqos.memory_qos.reached_limit import ReachedLimit
 from memqos.reporting.advice import Advice, FixState, fix, with_changes, with_remark

@@ -9,7 +9,7 @@ from memqos.base.qos import QOSClass
 from memqos.base.versions import Feature, kubelet_has
 from memqos.kubelet.validation.features import LIMITED_SWAP, WORKLOAD_SWAP
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import (
+from memqos.manifests.pods.pod import (
     Container,
     ContainerRole,
     Pod,

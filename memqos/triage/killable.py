@@ -9,7 +9,7 @@ from attrs import evolve
 from memqos.base.arguments import require_optional, require_type
 from memqos.errors import InputError
 from memqos.manifests.manifest_set import ManifestSet
-from memqos.manifests.pod import Pod
+from memqos.manifests.pods.pod import Pod
 from memqos.manifests.resolve import admit_valid
 from memqos.memory_qos.inputs import PodsInput, as_manifests
 from memqos.memory_qos.plan.target_report import unapplied_limit_ranges

@@ -9,7 +9,7 @@ from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import Pod
+from memqos.manifests.pods.pod import Pod
 from memqos.memory_manager.checkpoint.loader import LoadFailure, load
 from memqos.memory_qos.audit.auditor import draft_audit
 from memqos.memory_qos.audit.pinning import NUMAAssignments

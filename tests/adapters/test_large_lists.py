@@ -12,8 +12,8 @@ from memqos.adapters import manifests as manifest_files
 from memqos.adapters.manifests import load_manifests
 from memqos.errors import HostIOError, InputError
 from memqos.formats import documents, goyaml, json_stream, text_stream
-from memqos.manifests import workload
 from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.pods import workload
 from memqos.manifests.reader import ReadOptions
 from memqos.triage.postmortem.parsing.api_objects import nodes_by_address, parse_api_objects
 

@@ -13,7 +13,7 @@ from typing import Any
 
 from memqos.errors import InputError
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import Container, Pod, qos_class, to_bytes
+from memqos.manifests.pods.pod import Container, Pod, qos_class, to_bytes
 from memqos.manifests.reader import read_argument
 from memqos.manifests.resolve import admit_valid
 from tests.support.cluster.control_plane import VERSION, ControlPlane

@@ -8,7 +8,7 @@ from typing import Any
 from attrs import evolve
 
 from memqos import plan_cgroups
-from memqos.manifests.pod import to_bytes
+from memqos.manifests.pods.pod import to_bytes
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.usage.checks import preview_usage
 from memqos.memory_qos.plan.usage.readings import NodeUsage, Usage

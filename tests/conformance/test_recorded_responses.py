@@ -10,7 +10,7 @@ from memqos.base.versions import VERIFIED_KUBELETS
 from memqos.cgroup.drivers import Driver
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod_spec import parse_pod
+from memqos.manifests.pods.spec import parse_pod
 from memqos.memory_qos.plan.node.planner import draft_plan
 from tests.conformance import admission_cases, cpu_loader_cases, victim_cases
 from tests.support.kubelet.conformance import memqos_response

@@ -48,10 +48,10 @@ from memqos.kubelet.sources.node.snapshot_records import (
 )
 from memqos.kubelet.sources.settings.effective import effective_config
 from memqos.manifests.clients import as_documents, as_node
+from memqos.manifests.documents.objects import iterate_containers
 from memqos.manifests.node import parse_node
-from memqos.manifests.objects import iterate_containers
-from memqos.manifests.runtime_sizes import read_runtime_settings
-from memqos.manifests.volumes import small_volumes
+from memqos.manifests.pods.volumes import small_volumes
+from memqos.manifests.runtimes.sizes import read_runtime_settings
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
 from memqos.memory_manager.checkpoint.loader import load
 from memqos.memory_manager.log_parsing.startup_lines import startup_lines

@@ -11,7 +11,7 @@ from click.core import ParameterSource
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cgroup.tree import cgroup_of
 from memqos.errors import InputError
-from memqos.manifests.pod import Pod
+from memqos.manifests.pods.pod import Pod
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos_cli.options.common import filenames_option, option_group
 from memqos_cli.options.pod_names import load_pods

@@ -9,7 +9,7 @@ from textwrap import wrap
 from attrs import evolve
 
 from memqos.cgroup.paths import parent_of
-from memqos.manifests.pod import Pod, workloads_by_pod
+from memqos.manifests.pods.pod import Pod, workloads_by_pod
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.reporting.findings import Finding
 from memqos.reporting.missing_inputs import MissingInput

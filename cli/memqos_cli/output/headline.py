@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from memqos.base.subjects import Subject
 from memqos.base.wording import sentence
-from memqos.manifests.owners import workload_name
+from memqos.manifests.pods.owners import workload_name
 from memqos.reporting.findings import Finding
 from memqos.reporting.report import Report, Status
 from memqos.reporting.rules import Severity

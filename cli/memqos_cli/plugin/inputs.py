@@ -20,7 +20,7 @@ from memqos.base.wording import counted
 from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.sources.settings.configz import parse_configz
 from memqos.kubelet.sources.settings.fragment import ConfigFragment
-from memqos.manifests.events import SELECT_WARNINGS, concerns_kill
+from memqos.manifests.documents.events import SELECT_WARNINGS, concerns_kill
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.memory_qos.plan.usage.readings import NodeUsage, parse_summary
 from memqos.reporting.findings import Note

@@ -13,7 +13,7 @@ from attrs import frozen
 
 from memqos.errors import HostIOError
 from memqos.formats.documents import iterate_items
-from memqos.manifests.objects import detach_item, iterate_objects
+from memqos.manifests.documents.objects import detach_item, iterate_objects
 
 
 _TIMEOUT_SECONDS: Final = 300

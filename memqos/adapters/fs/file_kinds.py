@@ -24,7 +24,7 @@ from memqos.formats.compression import is_tar
 from memqos.formats.long_logs import shorten_log
 from memqos.formats.text_encoding import as_utf8
 from memqos.kubelet.sources.files.loader import parse_fragment
-from memqos.manifests.kinds import WORKLOAD_KINDS
+from memqos.manifests.documents.kinds import WORKLOAD_KINDS
 from memqos.memory_manager.checkpoint.cpu import is_cpu_checkpoint
 from memqos.memory_manager.log_parsing.wanted_lines import lines_about_starts
 from memqos.memory_manager.log_parsing.wrapped_lines import RECORD_HEADER

@@ -34,7 +34,7 @@ from memqos.kubelet.config import KubeletConfig, require_settings, unread_file_n
 from memqos.kubelet.sources.files.loader import ConfigInput, as_config
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeChoice, NodeFacts
-from memqos.manifests.pod import Pod, ignore_false_mirrors
+from memqos.manifests.pods.pod import Pod, ignore_false_mirrors
 from memqos.memory_manager.checkpoint.detect import extract_checkpoint
 from memqos.memory_qos.audit.auditor import confirm_ineffective_protection, needs_second_reading
 from memqos.memory_qos.audit.result import Audit

@@ -11,7 +11,7 @@ from memqos.adapters.fs.files import read_file
 from memqos.adapters.repository.boundary import require_inside
 from memqos.adapters.repository.kustomize_loader import KustomizationLoader, kustomization_files
 from memqos.errors import MemqosError
-from memqos.manifests.kinds import resembles_manifest
+from memqos.manifests.documents.kinds import resembles_manifest
 from memqos.repository.charts.chart import CHART_FILE
 from memqos.repository.kustomizations.edits import Edited
 from memqos.repository.kustomizations.fields import KUSTOMIZATIONS, is_component

@@ -19,10 +19,10 @@ from attrs import frozen
 
 from memqos.formats.documents import Document
 from memqos.formats.fields import lookup
-from memqos.manifests.objects import iterate_containers
-from memqos.manifests.pod import Pod
-from memqos.manifests.template_syntax import has_template_syntax
-from memqos.manifests.workload import Workload
+from memqos.manifests.documents.objects import iterate_containers
+from memqos.manifests.documents.template_syntax import has_template_syntax
+from memqos.manifests.pods.pod import Pod
+from memqos.manifests.pods.workload import Workload
 from memqos.reporting.findings import Location
 
 

@@ -14,9 +14,9 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from memqos.formats.helm_values import Path, spell, value_at
-from memqos.manifests.amounts import ResourcesBlock
-from memqos.manifests.kinds import DATA_KINDS
-from memqos.manifests.wrong_keys import SIDES, amount_text
+from memqos.manifests.documents.kinds import DATA_KINDS
+from memqos.manifests.documents.wrong_keys import SIDES, amount_text
+from memqos.manifests.pods.amounts import ResourcesBlock
 
 
 class Whereabouts(NamedTuple):

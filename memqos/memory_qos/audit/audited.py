@@ -17,8 +17,8 @@ from memqos.base.qos import QOSClass
 from memqos.cgroup.paths import crun_child, parent_of
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_flat, parse_size
-from memqos.manifests.pod import Pod, is_resizing
-from memqos.manifests.replicas import Workloads
+from memqos.manifests.pods.pod import Pod, is_resizing
+from memqos.manifests.pods.replicas import Workloads
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import (
     BURSTABLE,

@@ -20,7 +20,7 @@ from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.millibytes import millibyte_warnings
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeFacts, merge_node_facts
-from memqos.manifests.pod import Pod, ignore_false_mirrors
+from memqos.manifests.pods.pod import Pod, ignore_false_mirrors
 from memqos.memory_qos.audit.audited import SIZES
 from memqos.memory_qos.audit.checks import audit_with_config
 from memqos.memory_qos.audit.node_checks import cgroup_v1

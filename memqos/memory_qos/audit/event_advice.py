@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from memqos.base.distributions import UPSTREAM, Distribution
 from memqos.base.quantity import bytes_quantity
 from memqos.cgroup.paths import find_pod
-from memqos.manifests.pod import Pod
-from memqos.manifests.replicas import NO_REPLICAS, Replicas
+from memqos.manifests.pods.pod import Pod
+from memqos.manifests.pods.replicas import NO_REPLICAS, Replicas
 from memqos.memory_qos.advice import is_systemd_cgroup, unit_changes, with_reset
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.memory_qos.plan.sizes.pod_edits import raise_some_limit, resize, rollout_past

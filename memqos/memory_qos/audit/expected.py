@@ -21,7 +21,7 @@ from attrs import evolve
 from memqos.cgroup.drivers import reserved_path
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import parse_size
-from memqos.manifests.pod import Container, ContainerRole, Pod, is_resizing
+from memqos.manifests.pods.pod import Container, ContainerRole, Pod, is_resizing
 from memqos.memory_qos.audit.audited import PROTECTION, SIZES, AuditedCgroup, join_crun_child
 from memqos.memory_qos.hierarchy import PARTITION, Identity, stray_containers
 from memqos.memory_qos.model import (

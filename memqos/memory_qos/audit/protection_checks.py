@@ -10,7 +10,7 @@ from memqos.base.qos import ADVISED_RATIO
 from memqos.base.quantity import format_bytes
 from memqos.cgroup.paths import container_scope
 from memqos.cgroup.values import MAX
-from memqos.manifests.pod import Pod, is_resizing
+from memqos.manifests.pods.pod import Pod, is_resizing
 from memqos.memory_qos.advice import is_systemd_cgroup, unit_changes
 from memqos.memory_qos.audit.audited import PROTECTION, AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.value_checks import LEFTOVERS, allow_for_delay, check_leftovers

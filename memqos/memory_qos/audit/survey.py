@@ -16,7 +16,7 @@ from memqos.cgroup.drivers import Driver
 from memqos.cgroup.tree import CgroupTree, tree_notes
 from memqos.errors import InputError
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import Pod
+from memqos.manifests.pods.pod import Pod
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.hierarchy import (
     CgroupNames,

@@ -11,7 +11,7 @@ from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted
 from memqos.cgroup.drivers import Driver
 from memqos.cgroup.values import parse_size
-from memqos.manifests.pod import qos_class
+from memqos.manifests.pods.pod import qos_class
 from memqos.memory_qos.advice import list_resets, with_reset
 from memqos.memory_qos.audit.audited import (
     OOM_GROUP,

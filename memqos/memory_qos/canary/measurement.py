@@ -10,8 +10,8 @@ from attrs import evolve, frozen
 from memqos.cgroup.paths import is_below
 from memqos.cgroup.tree import CgroupTree
 from memqos.cgroup.values import MAX
-from memqos.manifests.owners import STATIC_POD, workload_name
-from memqos.manifests.pod import Pod, to_bytes
+from memqos.manifests.pods.owners import STATIC_POD, workload_name
+from memqos.manifests.pods.pod import Pod, to_bytes
 from memqos.memory_qos.audit.events import (
     CgroupState,
     EventDelta,

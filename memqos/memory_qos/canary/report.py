@@ -11,7 +11,7 @@ from memqos.base.arguments import require_type
 from memqos.cgroup.paths import container_scope, is_below
 from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError
-from memqos.manifests.pod import Pod
+from memqos.manifests.pods.pod import Pod
 from memqos.memory_qos.audit.event_checks import event_findings
 from memqos.memory_qos.audit.events import EventDelta, event_deltas
 from memqos.memory_qos.canary.comparison import (

@@ -13,11 +13,11 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Seq
 from attrs import evolve
 
 from memqos.errors import InputError
-from memqos.manifests.affinity import NODE_NAME_FIELD
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts, largest_first
-from memqos.manifests.pod import Pod, node_terms
-from memqos.manifests.workload import Workload
+from memqos.manifests.pods.affinity import NODE_NAME_FIELD
+from memqos.manifests.pods.pod import Pod, node_terms
+from memqos.manifests.pods.workload import Workload
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.node.throttled import NodeSize
 from memqos.memory_qos.plan.node.values import node_allocatable

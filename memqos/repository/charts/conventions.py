@@ -12,9 +12,9 @@ from collections.abc import Iterator, Sequence
 from attrs import evolve
 
 from memqos.formats.fields import split_path
-from memqos.manifests.amounts import RawQuantity, ResourcesBlock
+from memqos.manifests.documents.wrong_keys import Mistake, WrongKey
+from memqos.manifests.pods.amounts import RawQuantity, ResourcesBlock
 from memqos.manifests.tracing.templates import NamedPaths
-from memqos.manifests.wrong_keys import Mistake, WrongKey
 from memqos.repository.charts.contents import ChartContents
 from memqos.repository.charts.references import ROOT, References
 

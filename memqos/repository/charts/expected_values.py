@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from memqos.formats.helm_values import Path, value_at, walk
-from memqos.manifests.wrong_keys import SIDES
+from memqos.manifests.documents.wrong_keys import SIDES
 from memqos.repository.charts.contents import ChartContents
 
 

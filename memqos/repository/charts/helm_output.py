@@ -14,7 +14,7 @@ from attrs import evolve
 
 from memqos.base._util import parse_int
 from memqos.formats.documents import Document, iterate_output
-from memqos.manifests.repeated_keys import require_unique_fields
+from memqos.manifests.documents.repeated_keys import require_unique_fields
 from memqos.reporting.findings import Location
 from memqos.repository.charts.chart import Chart
 from memqos.repository.files.errors import RenderError, ToolError

@@ -11,8 +11,8 @@ from itertools import takewhile
 
 from memqos.formats.fields import lookup, split_path, strings_in
 from memqos.formats.helm_values import Path
-from memqos.manifests.amounts import ResourcesBlock, Sizes
 from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.pods.amounts import ResourcesBlock, Sizes
 from memqos.repository.charts.contents import ChartContents
 from memqos.repository.charts.references import ROOT
 

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from memqos.base.wording import join_words
 from memqos.formats.helm_values import Path, spell
-from memqos.manifests.amounts import ResourcesBlock
+from memqos.manifests.pods.amounts import ResourcesBlock
 from memqos.reporting.advice import fix
 from memqos.reporting.findings import Finding, Location
 from memqos.reporting.resize import Move, ResizeChange

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from attrs import evolve
 
 from memqos.formats.documents import Document, iterate_output
-from memqos.manifests.workload import pop_origin
+from memqos.manifests.pods.workload import pop_origin
 from memqos.repository.files.paths import Paths
 from memqos.repository.kustomizations.model import Kustomization
 

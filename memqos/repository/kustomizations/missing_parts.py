@@ -14,7 +14,7 @@ from typing import Any
 from attrs import frozen
 
 from memqos.formats.fields import is_ciphertext, list_at, lookup, text_at
-from memqos.manifests.objects import is_secret
+from memqos.manifests.documents.objects import is_secret
 from memqos.repository.kustomizations.fields import is_remote, key_in
 
 

@@ -18,8 +18,8 @@ from memqos.formats.api_fields import POD_SPECS
 from memqos.formats.documents import iterate_output
 from memqos.formats.fields import lookup, strings_in, text_at
 from memqos.manifests.config_maps import config_map_references
-from memqos.manifests.names import is_object_name
-from memqos.manifests.objects import iterate_containers
+from memqos.manifests.documents.names import is_object_name
+from memqos.manifests.documents.objects import iterate_containers
 from memqos.manifests.tracing.patches import Patch, is_supported_pattern, selects
 from memqos.reporting.findings import Location
 from memqos.repository.kustomizations.fields import has_helm_charts, is_component, key_in

@@ -11,8 +11,8 @@ from enum import Enum, auto
 
 from attrs import frozen
 
-from memqos.manifests.amounts import Sizes
 from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.pods.amounts import Sizes
 from memqos.repository.problems import Problem
 from memqos.repository.releases.model import Declaration
 from memqos.repository.releases.variables import SubstitutedSize

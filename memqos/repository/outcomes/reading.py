@@ -8,10 +8,10 @@ from attrs import evolve
 
 from memqos.errors import InputError, MemqosError, MissingDependencyError, redact_url
 from memqos.formats.documents import Document
-from memqos.manifests.amounts import Sizes
 from memqos.manifests.config_maps import ConfigMaps
+from memqos.manifests.documents.names import PLACEHOLDER
 from memqos.manifests.manifest_set import ManifestSet
-from memqos.manifests.names import PLACEHOLDER
+from memqos.manifests.pods.amounts import Sizes
 from memqos.manifests.reader import Entry, Role, read_manifests
 from memqos.repository.charts.chart import Chart
 from memqos.repository.files.errors import Cause, RenderError

@@ -16,14 +16,14 @@ from attrs import evolve
 from memqos.formats.documents import Document
 from memqos.formats.fields import split_path, text_at
 from memqos.formats.helm_values import Path, value_at
-from memqos.manifests.amounts import ResourcesBlock, Size, SizeOrigin, Sizes, find_resources
+from memqos.manifests.documents.wrong_keys import SIDES
 from memqos.manifests.manifest_set import ManifestSet
-from memqos.manifests.pod import Pod
+from memqos.manifests.pods.amounts import ResourcesBlock, Size, SizeOrigin, Sizes, find_resources
+from memqos.manifests.pods.pod import Pod
+from memqos.manifests.pods.workload import Workload
 from memqos.manifests.tracing.release_values import memory_in
 from memqos.manifests.tracing.templates import is_named_after
 from memqos.manifests.tracing.written_text import definition_search, use_search
-from memqos.manifests.workload import Workload
-from memqos.manifests.wrong_keys import SIDES
 from memqos.repository.charts.markers import memory_blocks
 from memqos.repository.files.facts import Facts, find_line, for_each
 from memqos.repository.releases.variables import SubstitutedSize

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from memqos.errors import MemqosError
 from memqos.formats.documents import Document
-from memqos.manifests.crds import without_schemas
+from memqos.manifests.documents.crds import without_schemas
 from memqos.repository.charts.chart import Chart
 from memqos.repository.charts.helm_output import helm_documents
 from memqos.repository.kustomizations.kustomize_output import kustomize_documents

@@ -9,8 +9,8 @@ from contextlib import suppress
 from memqos.errors import InputError
 from memqos.formats.documents import Document
 from memqos.formats.fields import lookup, strings_in
-from memqos.manifests.kinds import DATA_KINDS
-from memqos.manifests.objects import APIObject, iterate_objects
+from memqos.manifests.documents.kinds import DATA_KINDS
+from memqos.manifests.documents.objects import APIObject, iterate_objects
 from memqos.repository.releases import argo, flux, flux_folders
 from memqos.repository.releases.deployer import Deployer
 from memqos.repository.releases.model import Declaration, Provenance

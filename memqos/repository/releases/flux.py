@@ -13,8 +13,8 @@ from hashlib import sha256
 
 from memqos.errors import InputError
 from memqos.formats.fields import list_at, lookup, text_at
+from memqos.manifests.documents.kinds import DATA_KINDS
 from memqos.manifests.gitops import HELM_RELEASE
-from memqos.manifests.kinds import DATA_KINDS
 from memqos.repository.downloads.remote_chart import RemoteChart
 from memqos.repository.files.facts import Facts, RepositoryFiles
 from memqos.repository.kustomizations.edits import Edits, inline_patches

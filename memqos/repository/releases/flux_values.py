@@ -12,8 +12,8 @@ from typing import Any
 
 from memqos.formats.fields import list_at, lookup, text_at
 from memqos.formats.helm_values import Parameter, value_at
-from memqos.manifests.kinds import DATA_KINDS
-from memqos.manifests.names import PLACEHOLDER
+from memqos.manifests.documents.kinds import DATA_KINDS
+from memqos.manifests.documents.names import PLACEHOLDER
 from memqos.repository.files.errors import Cause
 from memqos.repository.files.facts import Facts
 from memqos.repository.kustomizations.missing_parts import OTHER_KEYS

@@ -10,10 +10,10 @@ from attrs import evolve
 from memqos.formats.documents import Document
 from memqos.formats.fields import lookup, split_path
 from memqos.formats.helm_values import Path, value_at, with_value
-from memqos.manifests.crds import has_only_crds
-from memqos.manifests.objects import iterate_containers
-from memqos.manifests.pod_counts import UNKNOWN_COUNT
-from memqos.manifests.wrong_keys import SIDES
+from memqos.manifests.documents.crds import has_only_crds
+from memqos.manifests.documents.objects import iterate_containers
+from memqos.manifests.documents.wrong_keys import SIDES
+from memqos.manifests.pods.counts import UNKNOWN_COUNT
 from memqos.repository.charts.helm_output import MARKER_FILE, SEPARATOR
 from memqos.repository.releases.placeholders import has_placeholder
 

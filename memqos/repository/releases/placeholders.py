@@ -13,12 +13,12 @@ from typing import Any
 
 from memqos.formats.fields import lookup, map_strings, strings_in
 from memqos.formats.helm_values import typed, walk
+from memqos.manifests.documents.kinds import POLICY_KINDS
+from memqos.manifests.documents.names import PLACEHOLDER
+from memqos.manifests.documents.objects import iterate_containers
+from memqos.manifests.documents.wrong_keys import SIDES
 from memqos.manifests.gitops import mentions_other_size
-from memqos.manifests.go_limit import GO_VARIABLE
-from memqos.manifests.kinds import POLICY_KINDS
-from memqos.manifests.names import PLACEHOLDER
-from memqos.manifests.objects import iterate_containers
-from memqos.manifests.wrong_keys import SIDES
+from memqos.manifests.runtimes.go_limit import GO_VARIABLE
 
 
 _SIZE_KEYS = ("memory", "cpu")

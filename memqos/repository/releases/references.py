@@ -11,7 +11,7 @@ from itertools import chain, islice, product
 from attrs import evolve
 
 from memqos.formats.fields import list_at, lookup, text_at
-from memqos.manifests.kinds import DATA_KINDS
+from memqos.manifests.documents.kinds import DATA_KINDS
 from memqos.repository.releases.model import Declaration, OutOfScopeError
 
 

@@ -8,7 +8,7 @@ from collections.abc import Collection
 from fnmatch import fnmatchcase
 
 from memqos.formats.fields import list_at, lookup
-from memqos.manifests.names import PLACEHOLDER
+from memqos.manifests.documents.names import PLACEHOLDER
 from memqos.repository.files.facts import RepositoryFiles
 from memqos.repository.kustomizations.fields import KUSTOMIZATIONS
 from memqos.repository.releases.placeholders import without_parameters, without_variables

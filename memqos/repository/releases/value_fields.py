@@ -11,8 +11,8 @@ from collections.abc import Iterator, Mapping
 from memqos.base.wording import join_words, nearest
 from memqos.formats.fields import text_at
 from memqos.formats.helm_values import Path, spell
-from memqos.manifests.kinds import DATA_KINDS
-from memqos.manifests.names import PLACEHOLDER
+from memqos.manifests.documents.kinds import DATA_KINDS
+from memqos.manifests.documents.names import PLACEHOLDER
 from memqos.repository.charts.markers import memory_blocks
 from memqos.repository.releases.model import ReleaseFieldError
 from memqos.repository.releases.placeholders import without_variables

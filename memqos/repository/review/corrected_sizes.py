@@ -13,8 +13,8 @@ from functools import cache
 
 from attrs import evolve
 
-from memqos.manifests.amounts import ResourcesBlock, Sizes
-from memqos.manifests.kinds import DATA_KINDS
+from memqos.manifests.documents.kinds import DATA_KINDS
+from memqos.manifests.pods.amounts import ResourcesBlock, Sizes
 from memqos.repository.files.errors import Cause
 from memqos.repository.kustomizations.fields import is_component, patch_entries
 from memqos.repository.kustomizations.model import Kustomization

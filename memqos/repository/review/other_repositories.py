@@ -14,8 +14,8 @@ from contextlib import suppress
 from memqos.errors import MemqosError
 from memqos.formats.documents import parse_documents
 from memqos.formats.fields import list_at, lookup, text_at
+from memqos.manifests.documents.names import is_object_name
 from memqos.manifests.gitops import FLUX_KUSTOMIZATION, mentions_other_size
-from memqos.manifests.names import is_object_name
 from memqos.reporting.advice import Command
 from memqos.reporting.findings import Finding
 from memqos.repository.files.facts import Facts, File, text_of

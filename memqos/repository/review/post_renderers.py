@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from attrs import evolve
 
 from memqos.formats.fields import list_at, text_at
-from memqos.manifests.amounts import Sizes
 from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.pods.amounts import Sizes
 from memqos.reporting.findings import Location
 from memqos.repository.problems import Identity
 from memqos.repository.state import Rendering

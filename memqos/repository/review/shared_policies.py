@@ -12,10 +12,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from attrs import evolve
 
+from memqos.manifests.admission.policies import Policy
 from memqos.manifests.definitions import by_leading_parts, nearest_first
 from memqos.manifests.manifest_set import ManifestSet
-from memqos.manifests.policies import Policy
-from memqos.manifests.workload import Workload
+from memqos.manifests.pods.workload import Workload
 from memqos.repository.files.paths import Paths
 from memqos.repository.review.destinations import Destinations
 

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from memqos.errors import MemqosError
 from memqos.formats.documents import Document
-from memqos.manifests.amounts import ResourcesBlock
+from memqos.manifests.pods.amounts import ResourcesBlock
 from memqos.reporting.findings import Finding
 from memqos.repository.files.facts import File
 from memqos.repository.files.paths import is_below

@@ -11,9 +11,9 @@ from collections.abc import Collection, Mapping
 
 from attrs import evolve
 
+from memqos.manifests.documents.names import PLACEHOLDER
 from memqos.manifests.manifest_set import ManifestSet
-from memqos.manifests.names import PLACEHOLDER
-from memqos.manifests.pod_counts import UNKNOWN_COUNT
+from memqos.manifests.pods.counts import UNKNOWN_COUNT
 from memqos.repository.state import Rendering
 
 

@@ -10,9 +10,9 @@ from enum import Enum, auto
 from memqos.errors import MemqosError, YAMLSyntaxError
 from memqos.formats.documents import Document
 from memqos.formats.fields import strings_in
-from memqos.manifests.objects import is_manifest
+from memqos.manifests.documents.objects import is_manifest
+from memqos.manifests.documents.template_syntax import is_template_error
 from memqos.manifests.reader import Entry, read_manifests
-from memqos.manifests.template_syntax import is_template_error
 from memqos.repository.files.errors import RenderError
 from memqos.repository.files.paths import is_below
 from memqos.repository.kustomizations.fields import KUSTOMIZATIONS, is_leftover_patch

@@ -10,9 +10,9 @@ import re
 
 from memqos.errors import InputError
 from memqos.formats.documents import Document, parse_documents
-from memqos.manifests.amounts import find_resources, seems_to_have_block
-from memqos.manifests.names import PLACEHOLDER
-from memqos.manifests.objects import is_manifest
+from memqos.manifests.documents.names import PLACEHOLDER
+from memqos.manifests.documents.objects import is_manifest
+from memqos.manifests.pods.amounts import find_resources, seems_to_have_block
 
 
 HELMFILE_SUFFIX = ".gotmpl"

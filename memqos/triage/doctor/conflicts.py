@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from attrs import evolve
 
 from memqos.base.quantity import parse_exact_quantity
-from memqos.manifests.owners import workload_name
-from memqos.manifests.replicas import Workloads
+from memqos.manifests.pods.owners import workload_name
+from memqos.manifests.pods.replicas import Workloads
 from memqos.memory_qos.plan.sizes.pod_edits import intended_edit
 from memqos.reporting.advice import Advice, fix
 from memqos.reporting.findings import Finding

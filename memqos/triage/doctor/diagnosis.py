@@ -10,7 +10,7 @@ from attrs import evolve, frozen
 
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted, format_names
-from memqos.manifests.pod import Pod
+from memqos.manifests.pods.pod import Pod
 from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
 from memqos.memory_qos.audit.result import Audit
 from memqos.reporting.advice import Advice, fix

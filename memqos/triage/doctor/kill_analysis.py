@@ -22,7 +22,7 @@ from memqos.triage.doctor.memory_min import classes_with_memory_min, min_equals_
 
 if TYPE_CHECKING:  # The postmortem package is slow to import, and a healthy node rarely needs it.
     from memqos.cgroup.tree import CgroupTree
-    from memqos.manifests.pod import Pod
+    from memqos.manifests.pods.pod import Pod
     from memqos.memory_qos.audit.result import Audit
     from memqos.triage.doctor.possible_kills import NodeLog
     from memqos.triage.postmortem.analysis import OOMAnalysis

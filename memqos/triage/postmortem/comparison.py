@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from attrs import evolve
 
 from memqos.cgroup.paths import find_pod
-from memqos.manifests.owners import workload_name
+from memqos.manifests.pods.owners import workload_name
 from memqos.reporting.advice import FixState
 from memqos.reporting.rules.postmortem import PROTECTED_PAGE_CACHE
 from memqos.triage.postmortem.analysis import OOMAnalysis

@@ -12,8 +12,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from attrs import evolve
 
 from memqos.cgroup.paths import find_pod
-from memqos.manifests.pod import Pod, request_bytes_of
-from memqos.manifests.replicas import Workloads
+from memqos.manifests.pods.pod import Pod, request_bytes_of
+from memqos.manifests.pods.replicas import Workloads
 from memqos.reporting.advice import Advice
 from memqos.triage.postmortem.causes.accounting import account_memory
 from memqos.triage.postmortem.causes.blame import blamed_programs, victim_program

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
-from memqos.manifests.owners import workload_name
+from memqos.manifests.pods.owners import workload_name
 from memqos.reporting.rules.postmortem import BYSTANDER, PROCESS_MEMORY
 from memqos.triage.postmortem.causes.blame import blamed_process
 from memqos.triage.postmortem.causes.eviction_rules import find_runaway

@@ -11,8 +11,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from memqos.cgroup.paths import find_pod, is_kubepods
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_size
-from memqos.manifests.owners import workload_name
-from memqos.manifests.pod import Pod, limit_bytes_of
+from memqos.manifests.pods.owners import workload_name
+from memqos.manifests.pods.pod import Pod, limit_bytes_of
 from memqos.triage.postmortem.culprits import Culprit
 from memqos.triage.postmortem.events import KillCause
 from memqos.triage.postmortem.explanations import KillExplanation

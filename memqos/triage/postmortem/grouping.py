@@ -13,7 +13,7 @@ from typing import NamedTuple
 from attrs import evolve
 
 from memqos.base.quantity import MIB
-from memqos.manifests.owners import workload_name
+from memqos.manifests.pods.owners import workload_name
 from memqos.memory_qos.plan.sizes.pod_edits import intended_edit
 from memqos.memory_qos.sizing import limit_changes
 from memqos.reporting.findings import Evidence, Finding, Location

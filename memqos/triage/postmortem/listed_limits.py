@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 
 from attrs import evolve
 
-from memqos.manifests.pod import limit_bytes_of
+from memqos.manifests.pods.pod import limit_bytes_of
 from memqos.triage.postmortem.causes.accounting import account_memory
 from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.events import KillCause, Termination

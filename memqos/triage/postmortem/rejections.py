@@ -9,9 +9,9 @@ from typing import Any
 from memqos.base.qos import QOSClass
 from memqos.base.quantity import bytes_quantity
 from memqos.base.wording import counted
-from memqos.manifests.events import OUT_OF_MEMORY
-from memqos.manifests.owners import workload_name
-from memqos.manifests.pod import Pod, qos_class, to_bytes, workload_of
+from memqos.manifests.documents.events import OUT_OF_MEMORY
+from memqos.manifests.pods.owners import workload_name
+from memqos.manifests.pods.pod import Pod, qos_class, to_bytes, workload_of
 from memqos.reporting.advice import Command, Step, fix
 from memqos.reporting.findings import Finding, Location
 from memqos.reporting.rules.postmortem import NUMA_REJECTION

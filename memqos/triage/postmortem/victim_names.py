@@ -12,8 +12,8 @@ from collections.abc import Iterable, Mapping
 from attrs import evolve
 
 from memqos.cgroup.paths import CRUN_CHILD
-from memqos.manifests.owners import workload_name
-from memqos.manifests.pod import Pod
+from memqos.manifests.pods.owners import workload_name
+from memqos.manifests.pods.pod import Pod
 from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.events import CONTAINER_ID, KillOutcome
 from memqos.triage.postmortem.explanations import KillExplanation

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from memqos.base.quantity import NANO, parse_exact_quantity
-from memqos.manifests.owners import workload_name
+from memqos.manifests.pods.owners import workload_name
 from tests.support.commands.case_objects import as_list, objects_in
 from tests.support.commands.cases import case_directories, load_case
 from tests.support.commands.program import memqos

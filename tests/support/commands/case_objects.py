@@ -6,7 +6,7 @@ from typing import Any
 
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
-from memqos.manifests.objects import iterate_objects
+from memqos.manifests.documents.objects import iterate_objects
 
 
 def objects_in(file: Path) -> list[Any]:

@@ -15,9 +15,9 @@ from memqos.kubelet.config import MemoryReservation, parse_kubelet_config
 from memqos.kubelet.sources.files.loader import parse_fragment
 from memqos.kubelet.sources.settings.effective import effective_config
 from memqos.kubelet.sources.settings.merging import apply_overlay
-from memqos.manifests.admission import default_requests
+from memqos.manifests.admission.api_server import default_requests
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod_spec import parse_pod
+from memqos.manifests.pods.spec import parse_pod
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
 from memqos.memory_manager.policy.config import MemoryManagerConfig, check_reserved_memory

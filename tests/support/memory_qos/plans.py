@@ -7,7 +7,7 @@ from typing import Any
 from memqos.cgroup.drivers import Driver
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod_spec import parse_pod
+from memqos.manifests.pods.spec import parse_pod
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.node.planner import draft_plan
 from memqos.reporting.advice import Advice

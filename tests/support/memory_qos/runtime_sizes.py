@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from memqos.manifests.runtime_sizes import RuntimeSize, read_runtime_settings
+from memqos.manifests.runtimes.sizes import RuntimeSize, read_runtime_settings
 
 
 MIB = 1 << 20

@@ -5,7 +5,7 @@ import posixpath
 from attrs import evolve
 
 from memqos.formats.documents import parse_documents
-from memqos.manifests.objects import is_manifest
+from memqos.manifests.documents.objects import is_manifest
 from memqos.manifests.reader import Entry, ReadOptions, Role, read_manifests
 from memqos.repository.charts.chart import Chart, Installation
 from memqos.repository.charts.contents import ChartContents, Contents

@@ -7,11 +7,11 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.formats.documents import Document
+from memqos.manifests.documents.objects import is_manifest
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.objects import is_manifest
-from memqos.manifests.pod import to_bytes
-from memqos.manifests.pod_spec import parse_pod
+from memqos.manifests.pods.pod import to_bytes
+from memqos.manifests.pods.spec import parse_pod
 from memqos.manifests.reader import Entry, ReadOptions, Role, read_argument, read_manifests
 from memqos.manifests.resolve import admit, admit_valid
 
@@ -468,7 +468,7 @@ def test_template_is_parsed_with_its_own_labels_and_annotations() -> None:
     own = {"labels": {"of": "controller"}, "annotations": {"on": "controller"}}
     in_template = {"labels": {"of": "pod"}, "annotations": {"on": "pod"}}
 
-    with patch("memqos.manifests.workload.parse_pod", wraps=parse_pod) as parser:
+    with patch("memqos.manifests.pods.workload.parse_pod", wraps=parse_pod) as parser:
         read(deployment(own, in_template))
 
     assert parser.call_args.args[1] == {"name": "web", "uid": None, **in_template}

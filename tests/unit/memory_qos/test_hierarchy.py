@@ -4,7 +4,7 @@ import pytest
 
 from memqos.base.qos import QOSClass
 from memqos.errors import InputError
-from memqos.manifests.pod import Pod
+from memqos.manifests.pods.pod import Pod
 from memqos.memory_qos.hierarchy import CgroupNames, Identity, identify, name_cgroups, pods_of_node
 
 

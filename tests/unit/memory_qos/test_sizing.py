@@ -8,8 +8,8 @@ import pytest
 from memqos import plan_cgroups
 from memqos.base.qos import QOSClass
 from memqos.base.quantity import NANO
-from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
-from memqos.manifests.pod_spec import parse_pod
+from memqos.manifests.pods.pod import Container, ContainerRole, Pod, Resources
+from memqos.manifests.pods.spec import parse_pod
 from memqos.memory_qos.plan.sizes.pod_edits import raise_some_limit
 from memqos.memory_qos.reached_limit import ReachedLimit
 from memqos.memory_qos.sizing import double_limit

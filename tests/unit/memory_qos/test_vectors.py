@@ -12,7 +12,7 @@ from memqos.cgroup.drivers import Driver, kubepods_path, pod_path, qos_path, res
 from memqos.formats import fields
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod_spec import parse_pod
+from memqos.manifests.pods.spec import parse_pod
 from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
 from memqos.memory_qos.hierarchy import name_cgroups
 from memqos.memory_qos.plan.node.values import page_floor, plan_files

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from memqos.manifests.admission import default_requests
-from memqos.manifests.pod import Pod
-from memqos.manifests.pod_spec import parse_pod
+from memqos.manifests.admission.api_server import default_requests
+from memqos.manifests.pods.pod import Pod
+from memqos.manifests.pods.spec import parse_pod
 from memqos.oom.config import parse_oom_config
 from memqos.oom.killable import KillablePod, check_killable, find_killable
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from memqos.manifests.amounts import find_resources
+from memqos.manifests.pods.amounts import find_resources
 from memqos.repository.search.helmfile_values import parse_helmfile_values
 
 

@@ -8,7 +8,7 @@ from functools import partial
 from attrs import evolve
 
 from memqos.base.wording import counted
-from memqos.manifests.pod import Pod, workloads_by_pod
+from memqos.manifests.pods.pod import Pod, workloads_by_pod
 from memqos.memory_qos.audit.containers import (
     cleared_by,
     container_statuses,

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from memqos.base.wording import clause, sentence
-from memqos.manifests.pod import workloads_by_pod
+from memqos.manifests.pods.pod import workloads_by_pod
 from memqos.manifests.resolve import NODES_COMBINED
 from memqos.memory_qos.model import UNKNOWN, Plan
 from memqos.memory_qos.plan.node.planner import HIGH_ESTIMATED

@@ -10,7 +10,7 @@ from memqos.base.versions import assumed_talos_version
 from memqos.base.wording import sentence
 from memqos.cgroup.paths import MOUNT, pod_uid
 from memqos.core import OOMClass
-from memqos.manifests.owners import workload_name
+from memqos.manifests.pods.owners import workload_name
 from memqos.reporting.findings import Note
 from memqos_cli.output.advice import note_text
 from memqos_cli.output.screen import paragraph

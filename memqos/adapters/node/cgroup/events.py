@@ -8,7 +8,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.cgroup.tree import read_capture, read_log_names
 from memqos.cgroup.tree import CgroupTree
-from memqos.manifests.pod import Pod
+from memqos.manifests.pods.pod import Pod
 from memqos.memory_qos.canary.report import MeasuredEvents, measure_events
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
 

@@ -9,7 +9,7 @@ from attrs import evolve
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cgroup.tree import read_cgroups, read_facts
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import Pod
+from memqos.manifests.pods.pod import Pod
 from memqos.memory_qos.hierarchy import name_cgroups
 from memqos.memory_qos.plan.usage.readings import NodeUsage, usage_from_cgroups
 

@@ -25,9 +25,9 @@ from memqos.base.subjects import Subject
 from memqos.base.wording import format_names
 from memqos.kubelet.config import unknown_reservations
 from memqos.kubelet.thresholds import eviction_threshold_bytes
-from memqos.manifests.admission import default_requests
+from memqos.manifests.admission.api_server import default_requests
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import Pod
+from memqos.manifests.pods.pod import Pod
 from memqos.memory_qos.advice import while_drained
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import Plan

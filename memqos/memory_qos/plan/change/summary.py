@@ -12,9 +12,9 @@ from collections.abc import Collection, Hashable, Iterable, Iterator
 
 from memqos.base._util import parse_int
 from memqos.base.subjects import Subject
-from memqos.manifests.amounts import ResourcesBlock
+from memqos.manifests.documents.wrong_keys import SIDES
 from memqos.manifests.manifest_set import ManifestSet
-from memqos.manifests.wrong_keys import SIDES
+from memqos.manifests.pods.amounts import ResourcesBlock
 from memqos.memory_qos.model import (
     KUBE_RESERVED,
     SYSTEM_RESERVED,

@@ -15,8 +15,8 @@ from memqos.cgroup.drivers import Driver
 from memqos.kubelet.validation.memory_manager import static_policy_uncertainty
 from memqos.kubelet.validation.node import active_swap_error
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import Pod
-from memqos.manifests.workload import accepting_annotation
+from memqos.manifests.pods.pod import Pod
+from memqos.manifests.pods.workload import accepting_annotation
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.node.node_checks import node_findings, startup_errors

@@ -13,7 +13,7 @@ from attrs import evolve
 
 from memqos.errors import InputError
 from memqos.kubelet.feature_gates import names_proposed_gate
-from memqos.manifests.pod import Pod
+from memqos.manifests.pods.pod import Pod
 from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.node.assumed_version import resolve_settings

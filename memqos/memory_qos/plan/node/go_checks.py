@@ -13,11 +13,11 @@ from attrs import evolve
 
 from memqos.base.quantity import MIB, format_bytes, format_compared
 from memqos.cgroup.values import parse_size
-from memqos.manifests.amounts import UNUSABLE_LIMIT_BYTES
-from memqos.manifests.go_limit import GO_VARIABLE, GoLimit, format_go_size
-from memqos.manifests.names import is_object_name
-from memqos.manifests.pod import Container, ContainerRole, Pod, to_bytes
-from memqos.manifests.runtime_sizes import RuntimeSize
+from memqos.manifests.documents.names import is_object_name
+from memqos.manifests.pods.amounts import UNUSABLE_LIMIT_BYTES
+from memqos.manifests.pods.pod import Container, ContainerRole, Pod, to_bytes
+from memqos.manifests.runtimes.go_limit import GO_VARIABLE, GoLimit, format_go_size
+from memqos.manifests.runtimes.sizes import RuntimeSize
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.node.swap_checks import can_stall, can_swap
 from memqos.memory_qos.plan.sizes.pod_edits import container_ref, may_lack_request, pod_step

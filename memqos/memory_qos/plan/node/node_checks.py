@@ -24,9 +24,9 @@ from memqos.kubelet.validation.node import (
 )
 from memqos.kubelet.validation.rejections import confirm_rejections
 from memqos.kubelet.validation.review import Hardware, combine_stages, review_config
-from memqos.manifests.affinity import NodeRequirement, NodeTerms, can_match
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import Pod, node_terms
+from memqos.manifests.pods.affinity import NodeRequirement, NodeTerms, can_match
+from memqos.manifests.pods.pod import Pod, node_terms
 from memqos.memory_qos.advice import configure, enable_cgroup_v2, unit_changes, while_drained
 from memqos.memory_qos.model import KUBE_RESERVED, SYSTEM_RESERVED, Plan, PlannedCgroup
 from memqos.memory_qos.plan.node.pod_checks import (

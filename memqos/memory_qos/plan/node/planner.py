@@ -21,7 +21,7 @@ from memqos.kubelet.talos_hugepages import hugepage_bytes
 from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.millibytes import millibyte_warnings
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import Pod
+from memqos.manifests.pods.pod import Pod
 from memqos.memory_qos.config import known_minor_version, source_notes
 from memqos.memory_qos.model import Plan, with_stall_severity
 from memqos.memory_qos.plan.node.assumed_version import resolve_settings

@@ -17,8 +17,8 @@ from memqos.base.qos import ADVISED_RATIO, QOSClass
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import sentence
 from memqos.kubelet.talos_resources import PODS_LIMIT, WORKLOAD_KIND
-from memqos.manifests.affinity import selects_pool
-from memqos.manifests.pod import (
+from memqos.manifests.pods.affinity import selects_pool
+from memqos.manifests.pods.pod import (
     Container,
     ContainerRole,
     Pod,

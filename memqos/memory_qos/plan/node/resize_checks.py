@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator
 
 from memqos.base.quantity import Quantity, QuantityFormat, bytes_quantity
-from memqos.manifests.pod import (
+from memqos.manifests.pods.pod import (
     NO_RESOURCES,
     ContainerRole,
     Pod,

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from memqos.base.qos import QOSClass
 from memqos.base.quantity import format_bytes
 from memqos.kubelet.config import POD_LEVEL_GATE
-from memqos.manifests.pod import Container, ContainerRole, Pod, qos_class, to_bytes
+from memqos.manifests.pods.pod import Container, ContainerRole, Pod, qos_class, to_bytes
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules.memory_qos import EMPTY_SHARED_POOL

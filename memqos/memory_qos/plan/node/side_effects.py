@@ -10,7 +10,7 @@ from memqos.base.qos import QOSClass
 from memqos.base.wording import join_words
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
-from memqos.manifests.pod import Pod, qos_class
+from memqos.manifests.pods.pod import Pod, qos_class
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.node.node_checks import node_findings
 from memqos.memory_qos.plan.node.pod_checks import pod_findings

@@ -11,7 +11,7 @@ from memqos.base.wording import counted
 from memqos.cgroup.values import parse_size
 from memqos.kubelet.validation.features import WORKLOAD_SWAP
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import Container, Pod, qos_class
+from memqos.manifests.pods.pod import Container, Pod, qos_class
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.node.values import plan_files
 from memqos.memory_qos.swap import container_swap_max, explicit_swap_limit

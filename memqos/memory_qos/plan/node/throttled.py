@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from memqos.base.quantity import MIB
 from memqos.core.calculator import memory_high
-from memqos.manifests.pod import Container, Pod, to_bytes
+from memqos.manifests.pods.pod import Container, Pod, to_bytes
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.usage_table import FACTORS, HEADROOM, NO_THROTTLING
 

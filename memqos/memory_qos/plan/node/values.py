@@ -29,7 +29,7 @@ from memqos.kubelet.reservations import pods_limit_bytes
 from memqos.kubelet.talos_hugepages import hugepage_bytes
 from memqos.kubelet.thresholds import eviction_threshold_bytes
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import (
+from memqos.manifests.pods.pod import (
     NO_DRA_MEMORY,
     Container,
     Pod,

@@ -19,13 +19,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from memqos.base._util import group_by
 from memqos.base.versions import DEFAULT_KUBELET
 from memqos.base.wording import join_words
-from memqos.manifests.admission import QUOTA, quota_usage
+from memqos.manifests.admission.api_server import QUOTA, quota_usage
+from memqos.manifests.admission.policies import Policy
+from memqos.manifests.admission.quota_totals import Replicas, largest_of, total_of
 from memqos.manifests.manifest_set import ManifestSet
-from memqos.manifests.pod_counts import UNKNOWN_COUNT
-from memqos.manifests.policies import Policy
-from memqos.manifests.quota_totals import Replicas, largest_of, total_of
+from memqos.manifests.pods.counts import UNKNOWN_COUNT
+from memqos.manifests.pods.workload import Workload
 from memqos.manifests.resolve import Admitted
-from memqos.manifests.workload import Workload
 from memqos.memory_qos.plan.quotas import findings as quota_findings
 from memqos.memory_qos.plan.quotas.claims import Claim, Layout, claims_by_quota, object_path
 from memqos.reporting.findings import Finding, Note

@@ -14,15 +14,15 @@ from typing import NamedTuple
 
 from memqos.base._util import group_by
 from memqos.base.subjects import Subject
-from memqos.manifests.admission import QUOTA, default_requests
+from memqos.manifests.admission.api_server import QUOTA, default_requests
+from memqos.manifests.admission.policies import Policy
 from memqos.manifests.combinations import combinations
 from memqos.manifests.definitions import Environments, nearest_to
 from memqos.manifests.manifest_set import ManifestSet
-from memqos.manifests.pod import LimitRangeItem, Pod
-from memqos.manifests.pod_counts import UNKNOWN_COUNT, DefaultCount
-from memqos.manifests.policies import Policy
+from memqos.manifests.pods.counts import UNKNOWN_COUNT, DefaultCount
+from memqos.manifests.pods.pod import LimitRangeItem, Pod
+from memqos.manifests.pods.workload import Workload
 from memqos.manifests.resolve import Admitted
-from memqos.manifests.workload import Workload
 
 
 class Claim(NamedTuple):

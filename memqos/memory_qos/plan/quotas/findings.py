@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from memqos.base.wording import format_names, join_words, sentence
-from memqos.manifests.admission import QUOTA, excesses
-from memqos.manifests.pod_counts import DefaultCount
-from memqos.manifests.policies import Policy
-from memqos.manifests.quota_totals import Replicas, largest_of, total_of
-from memqos.manifests.resource_lists import ResourceList
-from memqos.manifests.workload import Workload
+from memqos.manifests.admission.api_server import QUOTA, excesses
+from memqos.manifests.admission.policies import Policy
+from memqos.manifests.admission.quota_totals import Replicas, largest_of, total_of
+from memqos.manifests.pods.counts import DefaultCount
+from memqos.manifests.pods.resource_lists import ResourceList
+from memqos.manifests.pods.workload import Workload
 from memqos.reporting.advice import fix
 from memqos.reporting.findings import Finding, Location
 from memqos.reporting.rules.manifests import (

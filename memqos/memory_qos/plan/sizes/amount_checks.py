@@ -15,9 +15,9 @@ from attrs import evolve
 
 from memqos.base.versions import NEWEST_KUBELET
 from memqos.formats.api_fields import FieldValidation
-from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.manifest_set import ManifestSet
-from memqos.manifests.workload import Workload
+from memqos.manifests.pods.amounts import ResourcesBlock
+from memqos.manifests.pods.workload import Workload
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.sizes.block_checks import check_blocks, without_rejected_edit
 from memqos.memory_qos.plan.sizes.block_merger import FindingMerger

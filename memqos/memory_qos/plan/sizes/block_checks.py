@@ -19,14 +19,14 @@ from memqos.base.qos import QOSClass
 from memqos.base.quantity import parse_exact_quantity
 from memqos.base.wording import sentence
 from memqos.errors import InputError, QuantityError
-from memqos.manifests.admission import limit_range_violation
-from memqos.manifests.amounts import LIMIT_RANGE_KEYS, AmountKey, ResourcesBlock
+from memqos.manifests.admission.api_server import limit_range_violation
+from memqos.manifests.documents.kinds import DATA_KINDS
+from memqos.manifests.documents.wrong_keys import SIDES, Mistake, WrongKey
 from memqos.manifests.gitops import DEPLOYER_NAMES
-from memqos.manifests.kinds import DATA_KINDS
-from memqos.manifests.pod import Container, ContainerRole, Pod, Resources, to_bytes
+from memqos.manifests.pods.amounts import LIMIT_RANGE_KEYS, AmountKey, ResourcesBlock
+from memqos.manifests.pods.pod import Container, ContainerRole, Pod, Resources, to_bytes
+from memqos.manifests.pods.workload import Workload, accepting_annotation
 from memqos.manifests.resolve import REQUEST_WITHIN_LIMIT
-from memqos.manifests.workload import Workload, accepting_annotation
-from memqos.manifests.wrong_keys import SIDES, Mistake, WrongKey
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.sizes.min_advice import FILE_CACHE_KILL, node_wide_fix
 from memqos.memory_qos.plan.sizes.pod_edits import with_rejection

@@ -23,8 +23,8 @@ from attrs import evolve
 
 from memqos.base.subjects import Subject
 from memqos.base.wording import format_names
-from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.pods.amounts import ResourcesBlock
 from memqos.manifests.tracing.templates import Template
 from memqos.memory_qos.plan.sizes.block_checks import BlockProblem
 from memqos.memory_qos.plan.sizes.block_sources import (

@@ -12,7 +12,7 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from memqos.manifests.amounts import AmountKey, ResourcesBlock
+from memqos.manifests.pods.amounts import AmountKey, ResourcesBlock
 from memqos.manifests.tracing.templates import Template, is_named_after
 from memqos.memory_qos.plan.sizes.block_checks import (
     LIMIT,

@@ -14,7 +14,7 @@ from memqos.base.qos import ADVISED_RATIO, ReservationPolicy
 from memqos.base.versions import Feature, kubelet_has
 from memqos.kubelet.feature_gates import effective_gates
 from memqos.kubelet.validation.features import POLICY_GATE
-from memqos.manifests.pod import Container, Pod
+from memqos.manifests.pods.pod import Container, Pod
 from memqos.memory_qos.advice import configure, list_resets
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import Plan

@@ -10,11 +10,11 @@ from collections.abc import Iterator
 
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted, sentence
-from memqos.manifests.amounts import UNUSABLE_LIMIT_BYTES
-from memqos.manifests.jvm import JVM
-from memqos.manifests.names import is_object_name
-from memqos.manifests.pod import Container, Pod, to_bytes
-from memqos.manifests.runtime_sizes import RuntimeSize
+from memqos.manifests.documents.names import is_object_name
+from memqos.manifests.pods.amounts import UNUSABLE_LIMIT_BYTES
+from memqos.manifests.pods.pod import Container, Pod, to_bytes
+from memqos.manifests.runtimes.jvm import JVM
+from memqos.manifests.runtimes.sizes import RuntimeSize
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.sizes.pod_edits import may_lack_request, resize
 from memqos.memory_qos.plan.sizes.unit_checks import CORRECT_UNIT, UNITS, in_mebibytes

@@ -11,10 +11,10 @@ from collections.abc import Collection, Iterable, Iterator
 
 from attrs import evolve
 
-from memqos.manifests.amounts import ResourcesBlock
-from memqos.manifests.kinds import WORKLOAD_KINDS
+from memqos.manifests.documents.kinds import WORKLOAD_KINDS
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.partial_objects import PartialObject
+from memqos.manifests.pods.amounts import ResourcesBlock
 from memqos.manifests.resolve import invalid_field_findings
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.sizes.amount_checks import tolerate_unknown_field

@@ -7,9 +7,16 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from attrs import evolve
 
 from memqos.base.quantity import MIB, bytes_quantity, parse_exact_quantity
-from memqos.manifests.admission import limit_range_violation
-from memqos.manifests.owners import STATIC_POD
-from memqos.manifests.pod import NO_RESOURCES, Container, ContainerRole, Pod, Resources, to_bytes
+from memqos.manifests.admission.api_server import limit_range_violation
+from memqos.manifests.pods.owners import STATIC_POD
+from memqos.manifests.pods.pod import (
+    NO_RESOURCES,
+    Container,
+    ContainerRole,
+    Pod,
+    Resources,
+    to_bytes,
+)
 from memqos.reporting.advice import Advice, Edit, Step, fix, with_remark
 from memqos.reporting.findings import Finding
 from memqos.reporting.resize import (

@@ -14,14 +14,14 @@ from attrs import evolve
 
 from memqos.base.quantity import format_bytes, parse_exact_quantity
 from memqos.base.wording import clause, counted
-from memqos.manifests.amounts import (
+from memqos.manifests.pods.amounts import (
     HUGE_LIMIT_BYTES,
     RUNTIME_MINIMUM_BYTES,
     UNUSABLE_LIMIT_BYTES,
     RawQuantity,
     ResourcesBlock,
 )
-from memqos.manifests.pod import Container, Pod, to_bytes
+from memqos.manifests.pods.pod import Container, Pod, to_bytes
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.sizes.pod_edits import container_ref, resize
 from memqos.reporting.advice import Advice, fix

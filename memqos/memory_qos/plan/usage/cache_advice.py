@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from memqos.base.subjects import Subject
-from memqos.manifests.owners import MAX_NAME_PREFIX
+from memqos.manifests.pods.owners import MAX_NAME_PREFIX
 from memqos.reporting.advice import Advice, Step, fix
 from memqos.reporting.resize import RAISE_LIMIT_ALONE
 from memqos.reporting.rules import memory_qos as rules

@@ -13,7 +13,7 @@ from attrs import evolve
 
 from memqos.base._util import group_by
 from memqos.base.wording import counted
-from memqos.manifests.pod import ContainerRole, Pod, to_bytes, workload_object
+from memqos.manifests.pods.pod import ContainerRole, Pod, to_bytes, workload_object
 from memqos.memory_qos.model import Plan, with_stall_severity
 from memqos.memory_qos.plan.node.swap_checks import drop_hint
 from memqos.memory_qos.plan.node.throttled import (

@@ -8,7 +8,7 @@ from typing import Final
 from attrs import evolve
 
 from memqos.base.quantity import MIB, bytes_quantity
-from memqos.manifests.pod import Pod
+from memqos.manifests.pods.pod import Pod
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.node.throttled import Consumer, limit_for_high, with_headroom
 from memqos.memory_qos.plan.sizes.pod_edits import (

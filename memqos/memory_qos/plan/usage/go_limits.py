@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve
 
-from memqos.manifests.pod import Pod, workload_object
+from memqos.manifests.pods.pod import Pod, workload_object
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.node.go_checks import go_limit_findings
 from memqos.memory_qos.plan.node.throttled import with_headroom

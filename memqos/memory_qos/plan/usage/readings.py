@@ -13,7 +13,7 @@ from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import parse_flat, parse_size
 from memqos.errors import InputError
 from memqos.formats.fields import lookup
-from memqos.manifests.pod import Pod
+from memqos.manifests.pods.pod import Pod
 from memqos.memory_qos.hierarchy import name_cgroups
 from memqos.memory_qos.livelock import unreclaimable_bytes
 from memqos.memory_qos.usage_table import UsageSource

@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from memqos.manifests.owners import (
+from memqos.manifests.pods.owners import (
     REPLICATING_KINDS,
     Owner,
     as_in_pod_names,
@@ -20,7 +20,7 @@ from memqos.manifests.owners import (
     possible_owners,
     workload_name,
 )
-from memqos.manifests.pod import Pod, workload_object
+from memqos.manifests.pods.pod import Pod, workload_object
 from memqos.memory_qos.plan.usage.peaks import Peaks
 from memqos.memory_qos.plan.usage.readings import Sample
 from memqos.memory_qos.usage_table import PeakScope, UnmatchedPeak, UsageSource

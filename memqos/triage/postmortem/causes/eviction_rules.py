@@ -6,8 +6,8 @@ from attrs import evolve
 
 from memqos.base.qos import QOSClass
 from memqos.base.quantity import format_bytes, format_compared
-from memqos.manifests.events import GET_WARNINGS
-from memqos.manifests.names import is_object_name
+from memqos.manifests.documents.events import GET_WARNINGS
+from memqos.manifests.documents.names import is_object_name
 from memqos.memory_qos.plan.sizes.pod_edits import resize
 from memqos.memory_qos.sizing import raise_request
 from memqos.reporting.advice import Advice, command_step, fix

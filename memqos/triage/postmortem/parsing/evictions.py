@@ -17,7 +17,7 @@ from typing import NamedTuple
 from attrs import evolve
 
 from memqos.formats.timestamps import parse_log_time, parse_timestamp
-from memqos.manifests.owners import has_random_name, possible_owners, workload_name
+from memqos.manifests.pods.owners import has_random_name, possible_owners, workload_name
 from memqos.triage.postmortem.events import Eviction, OOMEvent
 from memqos.triage.postmortem.parsing.log_times import wall_time
 

@@ -15,8 +15,8 @@ from typing import NamedTuple
 from attrs import evolve
 
 from memqos.formats.timestamps import parse_timestamp
-from memqos.manifests.events import SYSTEM_OOM
-from memqos.manifests.owners import has_random_name, workload_name
+from memqos.manifests.documents.events import SYSTEM_OOM
+from memqos.manifests.pods.owners import has_random_name, workload_name
 from memqos.triage.postmortem.events import SAME_SHORTAGE_SECONDS, Killer, KillOutcome, OOMEvent
 from memqos.triage.postmortem.parsing.log_times import seconds_between
 

@@ -10,7 +10,7 @@ import re
 from collections.abc import Sequence
 
 from memqos.errors import InputError
-from memqos.manifests.events import OUT_OF_MEMORY, RUNTIME_KILLED
+from memqos.manifests.documents.events import OUT_OF_MEMORY, RUNTIME_KILLED
 from memqos.triage.postmortem.parsing.log_lines import LogLine
 
 

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from memqos.kubelet.config import KubeletConfig
-from memqos.manifests.admission import default_requests
+from memqos.manifests.admission.api_server import default_requests
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod_spec import parse_pod
+from memqos.manifests.pods.spec import parse_pod
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.change.comparison import compare_plans
 from memqos.memory_qos.plan.node.planner import draft_plan

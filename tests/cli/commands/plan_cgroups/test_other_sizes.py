@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from memqos import parse_manifests, plan_cgroups
-from memqos.manifests.names import PLACEHOLDER
+from memqos.manifests.documents.names import PLACEHOLDER
 from tests.support.commands.program import memqos
 from tests.support.memory_qos.runtime_sizes import NODE_PERCENTAGES, container
 from tests.support.repository import repositories

@@ -11,7 +11,7 @@ from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
+from memqos.manifests.pods.pod import Container, ContainerRole, Pod, Resources
 from memqos.memory_qos.audit.auditor import audit_cgroups, draft_audit
 from memqos.memory_qos.audit.result import Audit
 from tests.support.memory_qos.audit_trees import ID, MIB, tree

@@ -8,8 +8,8 @@ import pytest
 from memqos import audit_cgroups
 from memqos.kubelet.sources.files.loader import as_config
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import Pod
-from memqos.manifests.pod_spec import parse_pod
+from memqos.manifests.pods.pod import Pod
+from memqos.manifests.pods.spec import parse_pod
 from memqos.memory_qos.audit.auditor import draft_audit
 from memqos.reporting.findings import Finding, expand_findings
 from tests.support.memory_qos.audit_trees import (

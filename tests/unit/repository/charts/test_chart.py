@@ -6,7 +6,7 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.formats.documents import Document, iterate_documents
-from memqos.manifests.repeated_keys import require_unique_fields
+from memqos.manifests.documents.repeated_keys import require_unique_fields
 from memqos.manifests.tracing.templates import NamedPaths
 from memqos.repository.charts.helmignore import is_ignored, parse_helmignore
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from memqos.manifests.amounts import ResourcesBlock
-from memqos.manifests.wrong_keys import wrong_keys
+from memqos.manifests.documents.wrong_keys import wrong_keys
+from memqos.manifests.pods.amounts import ResourcesBlock
 from memqos.repository.charts.contents import ChartContents
 from memqos.repository.charts.conventions import as_read_by_chart
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from memqos.manifests.names import PLACEHOLDER
+from memqos.manifests.documents.names import PLACEHOLDER
 from memqos.repository.downloads.remote_chart import RemoteChart
 from memqos.repository.releases.model import OutOfScopeError
 from tests.support.repository.gitops import (

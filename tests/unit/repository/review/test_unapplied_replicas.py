@@ -2,7 +2,7 @@
 
 import pytest
 
-from memqos.manifests.pod_counts import UNKNOWN_COUNT
+from memqos.manifests.pods.counts import UNKNOWN_COUNT
 from memqos.repository.kustomizations.edits import Edits, ReplicaCount
 from memqos.repository.review.unapplied_replicas import without_replaced_counts
 from tests.support.repository.states import Repository, workload

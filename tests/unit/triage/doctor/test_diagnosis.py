@@ -7,7 +7,7 @@ from attrs import evolve
 
 from memqos import audit_cgroups, explain_oom
 from memqos.base.distributions import UPSTREAM
-from memqos.manifests.pod_spec import parse_pod
+from memqos.manifests.pods.spec import parse_pod
 from memqos.reporting.findings import Finding
 from memqos.reporting.report import Report
 from memqos.reporting.rules import Rule, Severity

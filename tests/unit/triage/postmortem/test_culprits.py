@@ -7,7 +7,7 @@ import pytest
 
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.formats.timestamps import parse_log_time
-from memqos.manifests.pod_spec import parse_pod
+from memqos.manifests.pods.spec import parse_pod
 from memqos.triage.postmortem.analysis import OOMAnalysis
 from memqos.triage.postmortem.causes.incident import KnownNode
 from memqos.triage.postmortem.comparison import split_by_change

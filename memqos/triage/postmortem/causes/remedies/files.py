@@ -9,7 +9,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from memqos.base.qos import ADVISED_RATIO
-from memqos.manifests.pod import pod_limit, pod_request
+from memqos.manifests.pods.pod import pod_limit, pod_request
 from memqos.memory_qos.advice import unit_changes
 from memqos.memory_qos.plan.sizes.pod_edits import (
     raise_some_limit,

@@ -7,7 +7,7 @@ depends on how it was built, so its version is not tested.
 
 from __future__ import annotations
 
-from memqos.manifests.pod import Container
+from memqos.manifests.pods.pod import Container
 from memqos.reporting.advice import command_step, fix
 from memqos.reporting.rules.kubelet import FIXED_JDKS
 from memqos.triage.postmortem.events import Termination

@@ -5,7 +5,7 @@ That is not always the victim's container: at a pod's limit, the kernel can kill
 
 from __future__ import annotations
 
-from memqos.manifests.pod import limit_bytes_of, qos_class
+from memqos.manifests.pods.pod import limit_bytes_of, qos_class
 from memqos.memory_qos.reached_limit import ReachedLimit
 from memqos.oom.killable import control_plane_limit
 from memqos.triage.postmortem.causes.incident import Incident

@@ -9,7 +9,7 @@ from memqos.cgroup.drivers import Driver
 from memqos.errors import InputError
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.manifests.node import NodeFacts, resolve_node
-from memqos.manifests.pod_spec import parse_pod
+from memqos.manifests.pods.spec import parse_pod
 from memqos.memory_qos.plan.change.comparison import compare_plans
 from memqos.memory_qos.plan.node.planner import draft_plan
 from memqos.memory_qos.plan.pipeline import plan_cgroups

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from memqos.manifests.pod import Container, ContainerRole, Pod
+from memqos.manifests.pods.pod import Container, ContainerRole, Pod
 from memqos.triage.postmortem.analysis import OOMAnalysis
 from memqos.triage.postmortem.causes.incident import UNKNOWN_NODE, KnownNode
 from memqos.triage.postmortem.parsing.parser import parse_log
