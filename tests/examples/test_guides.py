@@ -123,6 +123,20 @@ def test_journal_is_explained_from_standard_input(tmp_path: Path) -> None:
     assert "error[bystander]" in output
 
 
+def test_each_usual_input_gives_a_result(tmp_path: Path) -> None:
+    shutil.copy(EXAMPLES / "rollout/shop.yaml", tmp_path)
+    configz = json.dumps({"kubeletconfig": {"cgroupDriver": "systemd"}})
+    script = f"""
+    kubectl() {{ echo '{configz}'; }}
+    sudo() {{ "$@" --root '{NODE}/baseline-before.tar.gz'; }}
+    {snippet("docs/inputs.md", "memqos plan-cgroups")}
+    {snippet("docs/inputs.md", "> configz.json")}
+    {snippet("docs/inputs.md", "sudo memqos doctor")}
+    """
+
+    assert len(verdicts(run_shell(script, tmp_path))) == 3
+
+
 def test_audit_of_a_process_shows_only_its_container(tmp_path: Path) -> None:
     extract_archive(NODE / "before.tar.gz", tmp_path)
     cgroups = tmp_path / "sys/fs/cgroup"
@@ -135,7 +149,7 @@ def test_audit_of_a_process_shows_only_its_container(tmp_path: Path) -> None:
     (tmp_path / "proc/4242/cgroup").write_text(f"0::/{limit.parent.relative_to(cgroups)}\n")
     sudo = 'sudo() { "$@" --root .; }\n'
 
-    output = run_shell(sudo + snippet("docs/memory-qos.md", "--pid"), tmp_path)
+    output = run_shell(sudo + snippet("docs/canary.md", "--pid"), tmp_path)
 
     assert "243.2Mi" in output  # 128Mi + 0.9 * (256Mi - 128Mi)
     assert "shop/db" not in output
@@ -292,7 +306,7 @@ def test_prometheus_adds_the_request_rate_to_a_canary_comparison(tmp_path: Path)
     start = int(datetime.fromisoformat(baseline.json["startTime"]).timestamp())
     scrapes = range(start - 1800, start + 1800, 15)
     fill(tmp_path / "data", (f"http_requests_total {25 * second} {second}" for second in scrapes))
-    script = snippet("docs/memory-qos.md", "--query 'rps")
+    script = snippet("docs/canary.md", "--query 'rps")
 
     with prometheus(tmp_path / "data") as url:
         output = run_shell(script.replace("http://prometheus:9090", url), node, exit_code=1)

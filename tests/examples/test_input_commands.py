@@ -35,7 +35,7 @@ NODE_PLACES = {
     "Not tested": [],
 }
 PLAN = "memqos plan-cgroups -f manifests --capacity 64Gi --kubelet-config"
-#: The ways to preview a change that docs/memory-qos.md describes.
+#: The ways to preview a change that docs/inputs.md describes.
 PREVIEWS = [
     (None, f"{PLAN} config.yaml"),
     (None, f"{PLAN} config.yaml --diff config.yaml.new"),
