@@ -23,7 +23,7 @@ from hack import generate_references
 from memqos_cli.main import COMMANDS, cli
 from memqos_cli.run import run
 from tests.support.commands.program import PROGRAM, memqos
-from tests.support.docs.examples import EXAMPLES
+from tests.support.docs.examples import DEMO_VERDICTS, EXAMPLES
 from tests.support.docs.screens import PAGES, check_screens, code_blocks
 from tests.support.docs.snippets import snippet, verdicts
 from tests.support.paths import ROOT
@@ -71,7 +71,6 @@ PROSE_INPUTS = {
     "validate-checkpoint": ["--root=before.tar.gz"],
 }
 DAEMONS = ("serve-metrics", "watch-oom")
-DEMO_VERDICTS = ["OK", "FAIL", "OK", "OK", "OK", "FAIL", "FAIL", "OK"]
 
 
 def page_id(page: Path) -> str:
@@ -237,12 +236,13 @@ def test_generated_reference_is_current(page: str) -> None:
     assert text == generate_references.PAGES[page](), "Run `make interface`."
 
 
-def test_demo_shows_all_three_subsystems() -> None:
+def test_demo_shows_each_job() -> None:
     environment = os.environ | {"PATH": f"{PROGRAM.parent}{os.pathsep}{os.environ['PATH']}"}
 
     output = subprocess.check_output(["bash", EXAMPLES / "demo.sh"], env=environment, text=True)
 
     assert verdicts(output) == DEMO_VERDICTS
+    assert re.findall(r"error\[(.*)\]", output)[:2] == ["request-below-page", "bystander"]
     assert "108Mi" in output  # 44Mi + 64Mi
     assert re.search(r"shop/api .* 955Mi .* 947.2Mi", output)  # 256Mi + 0.9 * (1Gi - 256Mi)
     assert "486.4Mi" in output  # 256Mi + 0.9 * (512Mi - 256Mi)

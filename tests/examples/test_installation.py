@@ -15,7 +15,7 @@ import yaml
 from hack.ci.steps import read_steps
 from hack.release import archive
 from memqos import __version__
-from tests.support.docs.examples import EXAMPLES
+from tests.support.docs.examples import DEMO_VERDICTS, EXAMPLES
 from tests.support.docs.snippets import run_shell, snippet, verdicts
 from tests.support.paths import ROOT
 from tests.support.repository.repositories import deployment, wrapper_chart, write_files
@@ -62,7 +62,7 @@ def test_make_demo_installs_only_runtime_dependencies(clone: Path) -> None:
 
     output = run_shell(make_demo, clone, NEW_USER)
 
-    assert verdicts(output) == ["OK", "FAIL", "OK", "OK", "OK", "FAIL", "FAIL", "OK"]
+    assert verdicts(output) == DEMO_VERDICTS
     assert not (clone / ".venv/bin/pytest").exists()
     # The test suite cannot run itself, so CI must.
     at_each_landing = [step.run for step in read_steps(ROOT) if not step.only_full]

@@ -12,6 +12,8 @@ from tests.support.paths import ROOT
 
 
 EXAMPLES = ROOT / "examples"
+#: The result of each command in demo.sh.
+DEMO_VERDICTS = ["FAIL", "FAIL", "FAIL", "FAIL", "OK", "FAIL", "OK", "OK", "OK", "OK"]
 KUBERNETES = EXAMPLES / "kubernetes"
 SYSTEMD = EXAMPLES / "systemd"
 
