@@ -143,7 +143,7 @@ def test_screens_match_in_the_pictures(
     assert picture.read_text(encoding="utf-8") == svg, "Run `make screens`."
 
 
-@pytest.mark.parametrize("shown", ["", "OK\n", "FAIL\n", "OK\n…\n"])
+@pytest.mark.parametrize("shown", ["", "OK\n", "FAIL\n", "OK\n…\n", "FAIL\n…\n\nOther\n…\n"])
 def test_outdated_screen_fails_the_check(
     shown: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

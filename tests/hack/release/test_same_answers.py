@@ -29,7 +29,7 @@ README = (ROOT / "README.md").read_text(encoding="utf-8").replace("\\\n", "")
 README_COMMANDS = re.findall(r"^\$ (memqos .*)", README, re.MULTILINE)
 #: The exit code of each command.
 COMMANDS = {
-    **dict(zip(README_COMMANDS, (1, 1, 1, 0), strict=True)),
+    **dict(zip(README_COMMANDS, (1, 1, 1, 1, 0), strict=True)),
     "memqos validate-checkpoint --kubelet-config examples/kubelet-1.37.yaml "
     "--kubelet-version 1.38": 1,
     "memqos plan-cgroups examples/ci/pods.yaml --kubelet-config examples/ci/kubelet-next.yaml "
@@ -46,7 +46,6 @@ COMMANDS = {
     "memqos check-oom-config examples/recordings/node-pressure.yaml": 0,
     "memqos list-killable examples/recordings/pods.yaml": 0,
     "memqos select-victim examples/worker-1/after.tar.gz": 0,
-    "memqos explain-oom examples/dmesg.txt": 1,
     "memqos explain stays-down": 0,
     "memqos snapshot --root node --allow-incomplete node.tar.gz": 0,
     "memqos validate-checkpoint --root examples/nodes/drifted -o prometheus": 1,

@@ -2,6 +2,7 @@
 
 A screen is the output below a `$ command` line in a `console` block. A final `…` line limits the
 screen to its first paragraphs. If that line is indented, the screen ends after its first caution.
+If an earlier paragraph ends with `…` too, each such paragraph is also limited to its first lines.
 With UPDATE_SCREENS=1, outdated screens are rewritten.
 """
 
@@ -50,6 +51,8 @@ def check_screens(page: Path, run: Callable[[str], str | None]) -> None:
             caution = _CAUTION.search(output)
             assert caution, f"In {page.name}, this command prints no caution:\n$ {command}"
             output = output[: caution.end()] + _INDENTED_ELLIPSIS
+        elif f"\n{_ELLIPSIS}\n" in shown:
+            output = _first_lines(output, shown)
         elif shown.endswith(_ELLIPSIS):
             paragraphs = output.split("\n\n")[: shown.count("\n\n") + 1]
             output = "\n\n".join(paragraphs).rstrip("\n") + "\n" + _ELLIPSIS
@@ -61,3 +64,15 @@ def check_screens(page: Path, run: Callable[[str], str | None]) -> None:
     updated = _SESSION.sub(lambda session: _SCREEN.sub(refresh, session[0]), text)
     if updated != text:
         page.write_text(updated, encoding="utf-8")
+
+
+def _first_lines(output: str, shown: str) -> str:
+    """Cut each paragraph of the output that the page ends with an ellipsis to the same length."""
+    paragraphs = []
+    for real, on_page in zip(output.split("\n\n"), shown.split("\n\n"), strict=False):
+        lines = real.splitlines()
+        if on_page.splitlines()[-1] == _ELLIPSIS.strip():
+            lines[len(on_page.splitlines()) - 1 :] = [_ELLIPSIS.strip()]
+        paragraphs.append("\n".join(lines))
+    is_whole = shown.endswith(_ELLIPSIS) or len(paragraphs) == output.count("\n\n") + 1
+    return "\n\n".join(paragraphs) + "\n" + ("" if is_whole else _ELLIPSIS)
