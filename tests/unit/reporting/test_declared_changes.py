@@ -54,7 +54,7 @@ KINDS = {
 }
 #: The fixes that need no declaration, with the reason.
 EXEMPT = {
-    "memory_qos/plan/sizes/min_advice.py:use_soft_policy": "Only its alternative lowers a request.",
+    "memory_qos/plan/sizes/min_advice.py:use_soft_policy": "Only its alternative lowers one.",
 }
 # A definition with one of these names builds advice or a rule. Any other can only supply words.
 _BUILDERS = {"fix", "workaround", "resize", "explanation", "Step", "Advice"}
