@@ -22,7 +22,7 @@ from memqos.cgroup.paths import find_pod
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Step
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules.manifests import INVALID_WORKLOAD, NOT_CHECKED, NOT_RENDERED
-from memqos.repository.files.errors import Cause, without_excluded_file
+from memqos.repository.files.errors import Cause
 from memqos_cli.output.advice import advice_text, known_cause, steps_text
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.screen import file_location, finding_block, paragraph, sections
@@ -212,9 +212,11 @@ def _without_target(advice: Advice, finding: Finding) -> Advice:
 
 def _is_for_other_file(fix: Advice, first: Advice) -> bool:
     """Return whether the words of two fixes differ only in the file to exclude."""
-    if fix.explanation == first.explanation:
+    if fix.explanation == first.explanation or not (fix.exclusion and first.exclusion):
         return False
-    return without_excluded_file(fix.explanation) == without_excluded_file(first.explanation)
+    is_one_file_each = len(fix.exclusion.patterns) == len(first.exclusion.patterns) == 1
+    for_first_file = fix.explanation.replace(str(fix.exclusion), str(first.exclusion))
+    return is_one_file_each and for_first_file == first.explanation
 
 
 def _without_shared_introduction(fix: Advice, first: Advice) -> Advice:

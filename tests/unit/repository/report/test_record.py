@@ -6,7 +6,7 @@ from attrs import evolve
 from memqos.reporting.findings import Severity
 from memqos.reporting.missing_inputs import MissingInput
 from memqos.reporting.report import Report
-from memqos.repository.files.errors import Cause
+from memqos.repository.files.errors import Cause, with_shared_skip_hint
 from memqos.repository.problems import Problem
 from memqos.repository.report.gaps import lfs_pointer
 from memqos.repository.search.inventory import SkipReason
@@ -107,6 +107,35 @@ def test_hint_starts_at_the_directory_of_the_settings():
     (note,) = record_of(problem, options={"settings_directory": ".."}).report.unchecked
 
     assert "list repository/apps/web.yaml under exclude in ../.memqos.yaml" in note.message
+
+
+@pytest.mark.parametrize("file", ["web.yaml", "web and db.yaml", "web, db.yaml", "a list b.yaml"])
+def test_hint_names_the_whole_path_however_often_it_is_adapted(file):
+    record = record_of(gaps=[lfs_pointer(file)], options={"settings_directory": ".."})
+
+    (finding,) = record.with_usable_hints(record.report).findings
+
+    hint = f"list repository/{file} under exclude in ../.memqos.yaml."
+    assert finding.advice.explanation.endswith(hint)
+
+
+def test_only_unusable_files_share_their_hint():
+    problem = Problem.of(Cause.UNUSABLE, "not YAML")
+    files = [problem._replace(exclusions=(file,)) for file in ("a.yaml", "b.yaml")]
+    refused = Problem.of(Cause.UNUSABLE, "it failed", OVERLAY)
+    report = record_of(*files, refused, options={"settings_directory": ".."}).report
+
+    notes, hint = with_shared_skip_hint(report.unchecked)
+
+    assert [note.message for note in notes] == [
+        "not YAML",
+        "not YAML",
+        report.unchecked[2].message,
+    ]
+    assert hint == (
+        "To skip these files, list repository/a.yaml and repository/b.yaml under exclude in "
+        "../.memqos.yaml."
+    )
 
 
 @pytest.mark.parametrize(
