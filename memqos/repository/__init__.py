@@ -8,6 +8,7 @@
 4. `review` looks for what rendering does not show, and joins all manifests into one `Scan`.
 5. `report` turns the `problems` into findings. `memqos.memory_qos.plan` then checks the pods.
 
+After that check, `locations` points each finding to the line that the user must edit.
 `releases`, `charts`, `kustomizations`, `downloads` and `files` model what those steps read.
 `memqos.adapters.repository.scan` joins the steps, and does their I/O.
 """

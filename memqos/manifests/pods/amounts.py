@@ -42,6 +42,8 @@ type AmountKey = tuple[str, str]
 type Size = tuple[AmountKey, str]
 type Sizes = frozenset[Size]
 
+REQUEST = ("requests", "memory")
+LIMIT = ("limits", "memory")
 #: The fields of a LimitRange's item by the side that they stand for, from smallest to largest.
 LIMIT_RANGE_KEYS = {"min": "min", "requests": "defaultRequest", "limits": "default", "max": "max"}
 #: Text without this states no memory amount, and need not be parsed. It matches ``memory:``,

@@ -15,6 +15,7 @@ from memqos.adapters.repository.settings import Settings
 from memqos.adapters.repository_plan import CommandOptions, run_plan
 from memqos.adapters.source_map import SourceMap
 from memqos.reporting.findings import Location
+from memqos.repository.locations.sources import Sources
 from tests.support.cluster.control_plane import VERSION
 from tests.support.commands.program import memqos
 from tests.support.kubelet.header import KUBELET_HEADER
@@ -151,7 +152,7 @@ def test_json_patch_is_blamed_only_for_its_own_container(
             "production/size.json": JSON_PATCH.replace("/0/", f"/{index}/").replace("512m", "1Gi"),
         }
     )
-    sources = SourceMap.from_scan(run_plan(["."], CommandOptions(), Settings()).scan)
+    sources = SourceMap(Sources.from_scan(run_plan(["."], CommandOptions(), Settings()).scan))
 
     assert sources.locate_pod("Deployment/default/web", "app") == Location(*location)
 

@@ -23,7 +23,13 @@ from memqos.manifests.admission.api_server import limit_range_violation
 from memqos.manifests.documents.kinds import DATA_KINDS
 from memqos.manifests.documents.wrong_keys import SIDES, Mistake, WrongKey
 from memqos.manifests.gitops import DEPLOYER_NAMES
-from memqos.manifests.pods.amounts import LIMIT_RANGE_KEYS, AmountKey, ResourcesBlock
+from memqos.manifests.pods.amounts import (
+    LIMIT,
+    LIMIT_RANGE_KEYS,
+    REQUEST,
+    AmountKey,
+    ResourcesBlock,
+)
 from memqos.manifests.pods.pod import Container, ContainerRole, Pod, Resources, to_bytes
 from memqos.manifests.pods.workload import Workload, accepting_annotation
 from memqos.manifests.resolve import REQUEST_WITHIN_LIMIT
@@ -50,8 +56,6 @@ from memqos.reporting.rules.manifests import (
 from memqos.reporting.rules.memory_qos import LIMIT_FAR_ABOVE_REQUEST, MIN_EQUALS_MAX
 
 
-REQUEST = ("requests", "memory")
-LIMIT = ("limits", "memory")
 _MAX = ("max", "memory")
 # Matches "spec.template.spec.containers[0].resources", and the pod-level "spec.resources".
 _POD_RESOURCES = re.compile(r"spec\.(?:(?P<list>containers|initContainers)\[\d+\]\.)?resources$")

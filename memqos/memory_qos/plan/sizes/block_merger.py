@@ -25,6 +25,7 @@ from memqos.base.subjects import Subject
 from memqos.base.wording import format_names
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.pods.amounts import ResourcesBlock
+from memqos.manifests.tracing.pod_part import container_to_edit
 from memqos.manifests.tracing.templates import Template
 from memqos.memory_qos.plan.sizes.block_checks import BlockProblem
 from memqos.memory_qos.plan.sizes.block_sources import (
@@ -34,7 +35,6 @@ from memqos.memory_qos.plan.sizes.block_sources import (
     trace_in_kustomization,
     trace_request,
 )
-from memqos.memory_qos.plan.sizes.pod_edits import container_to_edit
 from memqos.memory_qos.plan.sizes.unit_checks import lacks_unit, unless_chart_adds_unit
 from memqos.reporting.advice import KUBELET_CONFIGURATION
 from memqos.reporting.findings import Finding, Location, expand_findings

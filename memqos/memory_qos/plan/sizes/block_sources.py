@@ -12,14 +12,9 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from memqos.manifests.pods.amounts import AmountKey, ResourcesBlock
+from memqos.manifests.pods.amounts import LIMIT, REQUEST, AmountKey, ResourcesBlock
 from memqos.manifests.tracing.templates import Template, is_named_after
-from memqos.memory_qos.plan.sizes.block_checks import (
-    LIMIT,
-    REQUEST,
-    BlockProblem,
-    amount_finding,
-)
+from memqos.memory_qos.plan.sizes.block_checks import BlockProblem, amount_finding
 from memqos.reporting.findings import Finding
 
 

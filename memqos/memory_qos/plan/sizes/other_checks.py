@@ -25,9 +25,6 @@ from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 
 
-_RUNTIME_RULES = (rules.HEAP_REACHES_LIMIT, rules.RUNTIME_REJECTS_SIZE, rules.GO_LIMIT_ABOVE_HIGH)
-
-
 def runtime_findings(plan: Plan, pod: Pod, container: Container) -> Iterator[Finding]:
     """Report the sizes that a container's runtime rejects, and a heap that reaches its limit."""
     for size in container.runtime_sizes:
@@ -140,9 +137,3 @@ def volume_findings(plan: Plan, pod: Pod) -> Iterator[Finding]:
             },
             advice=fix(f"Write {correction} instead. {UNITS}" if correction else CORRECT_UNIT),
         )
-
-
-def is_about_other_size(finding: Finding) -> bool:
-    """Return whether a finding is about such a size. Its ``actual`` is then that as written."""
-    is_about_volume = finding.evidence.get("field", "").endswith(".emptyDir.sizeLimit")
-    return is_about_volume or finding.rule in _RUNTIME_RULES

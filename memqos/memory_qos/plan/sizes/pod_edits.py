@@ -18,7 +18,6 @@ from memqos.manifests.pods.pod import (
     to_bytes,
 )
 from memqos.reporting.advice import Advice, Edit, Step, fix, with_remark
-from memqos.reporting.findings import Finding
 from memqos.reporting.resize import (
     LOWER_REQUEST,
     RAISE_LIMIT,
@@ -51,12 +50,6 @@ def container_ref(container: Container | None) -> ContainerRef | None:
 def intended_edit(advice: Advice) -> Edit | None:
     """Return the first edit of a fix, even if it is not offered for pasting."""
     return next(iter(advice.edits), advice.rejected_edit)
-
-
-def container_to_edit(finding: Finding) -> str | None:
-    """Return the first container that a fix gives a new size, or else the one in the evidence."""
-    first = next(iter(new_sizes(finding.advice.changes)), None)
-    return first.container.name if first and first.container else finding.evidence.get("container")
 
 
 def resize(

@@ -2,7 +2,7 @@
 
 import pytest
 
-from memqos.adapters.node.kubelet.setting_lines import find_last_flag, find_last_key
+from memqos.kubelet.sources.settings.lines import find_last_flag, find_last_key
 
 
 KUBELET = "kubelet:\n  extraArgs:\n    feature-gates: MemoryQoS=true\n"

@@ -1,0 +1,1 @@
+"""Find the file and line that the user must edit to resolve a finding. Start with `findings`."""
