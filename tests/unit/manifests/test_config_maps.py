@@ -119,18 +119,24 @@ def test_shared_workload_gets_the_config_map_of_every_environment():
 
 
 @pytest.mark.parametrize(
-    ("users", "prod_heap", "expected"),
+    ("limits", "prod_heap", "expected"),
     [
-        (["web"], "-Xmx3g", ["-Xmx1g", "-Xmx3g"]),
-        (["web", "web-prod"], "-Xmx3g", ["-Xmx1g"]),
-        (["web", "web-prod"], "-Xmx512m", ["-Xmx512m"]),
-        (["web", "web-prod"], "-Xmx3Gi", ["-Xmx1g", "-Xmx3Gi"]),
+        ({"web": "2Gi"}, "-Xmx3g", ["-Xmx1g", "-Xmx3g"]),
+        ({"web": "2Gi", "worker": "2Gi"}, "-Xmx3g", ["-Xmx1g", "-Xmx3g"]),
+        ({"web": "2Gi", "web-dev": "1536Mi"}, "-Xmx3g", ["-Xmx1g", "-Xmx3g"]),
+        ({"web": "2Gi", "web-prod": "4Gi"}, "-Xmx3g", ["-Xmx1g"]),
+        ({"web": "2Gi", "web-prod": None}, "-Xmx3g", ["-Xmx1g"]),
+        ({"web": "2Gi", "web-prod": "4Gi"}, "-Xmx512m", ["-Xmx512m"]),
+        ({"web": "2Gi", "web-prod": "4Gi"}, "-Xmx3Gi", ["-Xmx1g", "-Xmx3Gi"]),
     ],
 )
-def test_heap_that_can_be_for_another_workload_counts_only_if_it_is_smallest(
-    users, prod_heap, expected
+def test_heap_that_can_be_for_a_larger_workload_counts_only_if_it_is_smallest(
+    limits, prod_heap, expected
 ):
-    files = {f"{name}.yaml": [pod({"name": name}, envFrom=whole("runtime"))] for name in users}
+    files = {}
+    for name, limit in limits.items():
+        sizes = {"limits": {"memory": limit}} if limit else {}
+        files[f"{name}.yaml"] = [pod({"name": name}, envFrom=whole("runtime"), resources=sizes)]
     for name, heap in (("dev", "-Xmx1g"), ("prod", prod_heap)):
         files[f"settings-{name}.yaml"] = [config_map({"JAVA_OPTS": heap})]
 
