@@ -13,6 +13,7 @@ from memqos.formats.documents import Document, parse_documents
 from memqos.manifests.documents.names import PLACEHOLDER
 from memqos.manifests.documents.objects import is_manifest
 from memqos.manifests.pods.amounts import find_resources, seems_to_have_block
+from memqos.repository.search.unread_text import may_affect_memory
 
 
 HELMFILE_SUFFIX = ".gotmpl"
@@ -20,16 +21,16 @@ HELMFILE_SUFFIX = ".gotmpl"
 _ACTION = re.compile(r"\{\{-?\s*+(\w*+).*?(?:\}\}|\Z)", re.DOTALL)
 _BLOCK_STARTS = ("block", "define", "if", "range", "with")
 _CONTROL_WORDS = (*_BLOCK_STARTS, "else", "end")
-# Matches "limits:", "dbResources:", "name: resources.limits.memory" and "toYaml .resources".
-_SIZE_WORD = re.compile(r"\b(?:memory|limits|requests)\b|[rR]esources\b")
+# Matches "limits:", "memoryLimit:", "dbResources:" and "toYaml .resources".
+_SIZE_WORD = re.compile(r"\bmemory|\b(?:limits|requests)\b|[rR]esources\b")
 
 
 def parse_helmfile_values(path: str, text: str) -> list[Document]:
-    """Return the documents of values that have sizes, if no action can decide one.
+    """Return the documents of values that may affect memory, if no action can decide one.
 
     The template of a manifest has none, because only rendering shows its pods.
     """
-    plain = _without_actions(text) if seems_to_have_block(text) else None
+    plain = _without_actions(text) if may_affect_memory(text) else None
     if plain is None:
         return []
     try:
@@ -40,7 +41,7 @@ def parse_helmfile_values(path: str, text: str) -> list[Document]:
     if any(is_manifest(item.data) for item in documents):
         return []
     has_sizes = any(any(find_resources(item.data, item.locate, path)) for item in documents)
-    return documents if has_sizes else []
+    return documents if has_sizes or not seems_to_have_block(text) else []
 
 
 def is_for_helmfile(path: str, text: str) -> bool:

@@ -50,6 +50,7 @@ def test_unrelated_action_leaves_a_size_on_its_line(other: str) -> None:
         "{{ if .Values.large }}\n" + LIMIT + "{{ end }}\n",
         "set:\n- name: resources.limits.memory\n  value: {{ .Values.size }}\n" + LIMIT,
         "name: {{ .Values.name\n" + LIMIT,
+        "memoryLimit: {{ .Values.size }}\n" + LIMIT,
     ],
 )
 def test_values_are_not_read_if_an_action_can_decide_a_size(text: str) -> None:
@@ -61,3 +62,10 @@ def test_values_are_not_read_if_an_action_can_decide_a_size(text: str) -> None:
 )
 def test_other_template_is_not_taken_for_values(text: str) -> None:
     assert parse_helmfile_values("a.gotmpl", text) == []
+
+
+def test_values_with_containers_but_without_sizes_are_read() -> None:
+    text = "web:\n  kind: Deployment\n  containers:\n  - image: web:{{ .Values.tag }}\n"
+
+    assert parse_helmfile_values("a.gotmpl", text)
+    assert parse_helmfile_values("a.gotmpl", f"{text}    resources: {{{{ .Values.web }}}}\n") == []
