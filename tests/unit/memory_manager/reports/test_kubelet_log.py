@@ -648,3 +648,13 @@ def test_time_in_a_journal_without_host_names_is_no_node(time: str) -> None:
     line = f"{time} kubelet[9]: E0311 08:00:00.000000 9 run.go:72] {error}\n"
 
     assert explain_startup_log(line.format(1) + line.format(2)).node == "the affected node"
+
+
+def test_refusal_of_cgroup_v1_is_found_in_a_wrapped_paste() -> None:
+    text = (
+        'kubelet: "command failed" err="failed to validate kubelet configuration,\n'
+        'error: kubelet is configured to not run on a host using cgroup v1"\n'
+    )
+
+    assert is_kubelet_log(text.encode())
+    assert str(explain_startup_log(text, None).decision.reason) == "config-invalid"
