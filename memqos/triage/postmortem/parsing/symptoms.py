@@ -19,7 +19,8 @@ USE_KERNEL_LOG = "pass the node's kernel log (dmesg or journalctl -k, as root)"
 #: one at the container's limit. Only the kernel log has a kill outside the pods.
 USE_RECORDS = (
     "pass the output of 'kubectl get pods,events -A -o json'. If you can read only one namespace, "
-    f"replace -A with -n NAMESPACE. If that does not show the cause, {USE_KERNEL_LOG}"
+    "replace -A with -n NAMESPACE, which leaves out the nodes' Events. If that does not show the "
+    f"cause, {USE_KERNEL_LOG}"
 )
 # The first two lines of kubectl describe, such as `Name:       web` and `Namespace:  shop`.
 # For a node, the second key is `Roles`.
