@@ -104,7 +104,8 @@ def _with_scan_doubts(
         deployers = {DEPLOYER_NAMES.get(kind, kind.partition(".")[0]) for kind in kinds}
         unapplied = scan.unapplied
     if protected:  # A file that was not checked can define such a pod, or remove its limit.
-        result = evolve(result, report=result.report + Report(unchecked=scan.record.gap_notes))
+        gaps = scan.record.with_usable_hints(Report(unchecked=scan.record.gap_notes))
+        result = evolve(result, report=result.report + gaps)
     paths = paths_without_namespace(scan.targets.values())
     changers = dict(_patching_files(scan, unapplied))
     return with_doubts(

@@ -274,3 +274,14 @@ def test_hint_from_a_subfolder_does_not_create_settings_that_hide_the_others():
         (finding,) = plan().json["findings"]
 
     assert re.findall(r"\S*memqos.yaml", finding["advice"]["explanation"]) == ["../.memqos.yaml"]
+
+
+def test_gap_of_a_protected_pod_has_a_hint_for_the_settings_above():
+    write_files({**MISTAKES, ".memqos.yaml": ""})
+
+    with chdir("apps"):
+        result = memqos("list-killable", ".", "--protect", "*/web", "-o", "json")
+
+    assert result.code == 3
+    hints = re.findall(r"list (\S+) under exclude in (\S+yaml)", result.out)
+    assert set(hints) == {("apps/worker.yaml.j2", "../.memqos.yaml")}
