@@ -21,6 +21,8 @@ from memqos.manifests.gitops import mentions_other_size
 from memqos.manifests.runtimes.go_limit import GO_VARIABLE
 
 
+#: Starts the word that stands for a variable in a namespace.
+VARIABLE_PREFIX = "variable-"
 _SIZE_KEYS = ("memory", "cpu")
 _SIZE_PATHS = set(product(SIDES, _SIZE_KEYS))
 # ${DOMAIN} or ${REPLICAS:=2}, but not the escaped $${HOME}
@@ -132,7 +134,7 @@ def namespace_without_variables(namespace: str) -> str:
     'variable-team-a-apps'
     """
     return _VARIABLE.sub(
-        lambda match: f"variable-{match['name'].lower().replace('_', '-')}", namespace
+        lambda match: f"{VARIABLE_PREFIX}{match['name'].lower().replace('_', '-')}", namespace
     )
 
 

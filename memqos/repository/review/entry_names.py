@@ -10,22 +10,33 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterator
-from fnmatch import fnmatchcase
 from functools import cached_property
 from typing import NamedTuple
 
 from attrs import frozen
 
 from memqos.base.subjects import Subject
+from memqos.formats.documents import Document
+from memqos.formats.fields import strings_in, text_at
 from memqos.reporting.baseline import BaselineEntry
 from memqos.reporting.rules.manifests import INVALID_WORKLOAD
 from memqos.repository.files.paths import is_below
+from memqos.repository.releases.model import Declaration
+from memqos.repository.releases.placeholders import VARIABLE_PREFIX
 from memqos.repository.review.checked_part import Absence, CheckedPart, subjects_in
 
 
 # What stands in for a parameter of a template, and for the name of a release.
 _STAND_IN = re.compile("anyvalue|release-name")
 _UNSTATED_NAMESPACE = "default"
+_DEFAULT_RELEASE = "release-name"
+# Where a deployer or a workload states the namespace of its pods. The first that is set counts.
+_NAMESPACE_FIELDS = (
+    ("spec", "template", "spec", "destination", "namespace"),
+    ("spec", "destination", "namespace"),
+    ("spec", "targetNamespace"),
+    ("metadata", "namespace"),
+)
 
 
 class _Source(NamedTuple):
@@ -33,6 +44,9 @@ class _Source(NamedTuple):
 
     files: set[str]  # real paths
     objects: set[Subject]
+    release: str = _DEFAULT_RELEASE  # what a chart has got as the name of its release
+    deployer: Declaration | None = None  # of that release
+    chart_files: frozenset[str] = frozenset()  # those of `files` that a local chart has itself
 
 
 @frozen(slots=False)
@@ -41,8 +55,10 @@ class EntryNames:
 
     part: CheckedPart
 
-    def is_other_name(self, entry: BaselineEntry, current: BaselineEntry) -> bool:
-        """Return whether two entries in one file are for one object."""
+    def is_other_name(
+        self, entry: BaselineEntry, current: BaselineEntry, line: int | None
+    ) -> bool:
+        """Return whether two entries in one file are for one object, which has that line now."""
         if entry.container != current.container:
             return False
         old, new = _object(entry.pod), _object(current.pod)
@@ -50,12 +66,23 @@ class EntryNames:
             return old.has_api_group and current.pod.startswith(f"{entry.pod}:")
 
         file = self.part.real_path(current.file)
-        if not _may_stand_for(old, new) or self._has_better_match(old, new, file):
+        if not self._may_stand_for(old, new) or self._has_better_match(old, new, file):
             return False
-        if _fits(new.namespace, old.namespace):
+        if _match(new.namespace, old.namespace):
             return True
         may_be_replaced = old.name == new.name or old.namespace == _UNSTATED_NAMESPACE
-        return may_be_replaced and not self._is_final_namespace(new.namespace, file)
+        if not may_be_replaced:
+            return False
+
+        namespace = old.namespace or _UNSTATED_NAMESPACE
+        for source in self._sources.get(new, ()):
+            if source.deployer and file in source.chart_files:
+                # A chart serves any release, so either it or this release must give the namespace.
+                deployer_file = self.part.scan.inventory.paths.real(source.deployer.file)
+                return namespace in self._own_namespaces(source) or self._may_be_in_namespace(
+                    namespace, deployer_file, source.deployer.line
+                )
+        return self._may_be_in_namespace(namespace, file, line)
 
     def is_other_path(self, entry: BaselineEntry, current: BaselineEntry) -> bool:
         """Return whether two entries in different files are for one mistake that has not moved."""
@@ -94,28 +121,70 @@ class EntryNames:
         is_exclusive = bool(sources) and all(new in source.files for source in sources)
         return is_exclusive and is_below(old, self.part.named)
 
+    def _may_stand_for(self, old: Subject, new: Subject) -> bool:
+        """Return whether two objects can be one, if their namespaces are disregarded."""
+        match = _match(new.name, old.name)
+        if old.kind is None or old.kind != new.kind or match is None:
+            return False
+        # In the release "web", "release-name" does not stand for "web-worker" or "db-web".
+        for release in {source.release for source in self._sources.get(new, ())}:
+            for text in match.groups():
+                if text != release and f"-{release}-" in f"-{text}-":
+                    return False
+        return True
+
     def _has_better_match(self, old: Subject, new: Subject, file: str) -> bool:
         """Return whether the scan has the object of an entry, and that is not `new`."""
         if any(file in source.files for source in self._sources.get(old, ())):
             return True
-        # "release-name" fits "web-worker" too, but stands for "web" if the chart has both.
+        # Values can replace the release's name. "release-name" then fits "shop-worker" too, but
+        # stands for "shop" if the chart has both.
         others = (item for source in self._sources.get(new, ()) for item in source.objects)
         return any(
             item == old or (item.name != new.name and item.name in new.name)
             for item in others
-            if _may_stand_for(old, item)
+            if self._may_stand_for(old, item)
         )
 
-    def _is_final_namespace(self, namespace: str | None, file: str) -> bool:
-        """Return whether a file states a namespace, and no other run can see it replaced."""
-        if namespace == _UNSTATED_NAMESPACE or not self.part.has_all_folders:
+    def _may_be_in_namespace(self, namespace: str, file: str, line: int | None) -> bool:
+        """Return whether another run can put the object at a line of a file in a namespace.
+
+        A run on a part can lack any deployer. Compared with a run on the whole repository, another
+        can only stop earlier: at the namespace that is written, or at that of a kustomization.
+        """
+        scan = self.part.scan
+        if not self.part.has_all_folders or VARIABLE_PREFIX in namespace:
+            return True
+        if file not in scan.reworked_files:
             return False
-        return (file, namespace) in self._written_namespaces
+        written = set(map(_stated_namespace, self._documents_at(file, line)))
+        # If a file states none, any base or chart can supply it.
+        if not written or "" in written or namespace in written:
+            return True
+        return any(
+            file in item.inputs.paths and text_at(item.data, "namespace") == namespace
+            for item in scan.inventory.kustomizations.values()
+        )
+
+    def _own_namespaces(self, chart: _Source) -> set[str]:
+        """Return those that a chart can give without a release. Any of its values can be one."""
+        documents = (item for file in chart.chart_files for item in self._documents.get(file, ()))
+        return {_UNSTATED_NAMESPACE, *strings_in([item.data for item in documents])}
+
+    def _documents_at(self, file: str, line: int | None) -> list[Document]:
+        """Return the document that has a line, or all of the file if the line is unknown."""
+        documents = self._documents.get(file, [])
+        if line is None:
+            return documents
+        for document in reversed(documents):
+            if document.line <= line:
+                return [document]
+        return []
 
     @cached_property
-    def _written_namespaces(self) -> set[tuple[str, str | None]]:
-        real, written = self.part.scan.inventory.paths.real, subjects_in(self.part.scan.plain)
-        return {(real(file), Subject.parse(name).namespace) for name, file in written}
+    def _documents(self) -> dict[str, list[Document]]:
+        scan = self.part.scan
+        return {scan.inventory.paths.real(file): items for file, items in scan.documents.items()}
 
     @cached_property
     def _sources(self) -> dict[Subject, list[_Source]]:
@@ -135,25 +204,35 @@ class EntryNames:
             yield _Source({file}, objects[file])
 
     def _rendered_sources(self) -> Iterator[_Source]:
-        scan = self.part.scan
-        for manifests in scan.targets.values():
-            if manifests is scan.plain:
-                continue
-            files = set(manifests.source_files)
+        scan, real = self.part.scan, self.part.scan.inventory.paths.real
+        for target in scan.rendered:
+            manifests, chart = scan.targets[target.name], target.chart
+            files = set(map(real, manifests.source_files))
             if manifests.release:
-                files.add(manifests.release.location.file)
+                files.add(real(manifests.release.location.file))
             objects = {_object(name) for name, _ in subjects_in(manifests)}
-            yield _Source(set(map(scan.inventory.paths.real, files)), objects)
+            if chart and chart.installation:
+                folder = {real(chart.directory)}
+                own = frozenset(file for file in files if is_below(file, folder))
+                yield _Source(
+                    files, objects, chart.installation.name, target.identity.release, own
+                )
+            else:
+                yield _Source(files, objects)
 
 
 def _object(name: str) -> Subject:
     return Subject.parse(name)._replace(definition=None)
 
 
-def _may_stand_for(old: Subject, new: Subject) -> bool:
-    """Return whether two objects can be one, if their namespaces are disregarded."""
-    return old.kind is not None and old.kind == new.kind and _fits(new.name, old.name)
+def _stated_namespace(document: Document) -> str:
+    for path in _NAMESPACE_FIELDS:
+        if namespace := text_at(document.data, *path):
+            return namespace
+    return ""
 
 
-def _fits(name: str | None, stored: str | None) -> bool:
-    return name == stored or fnmatchcase(name or "", _STAND_IN.sub("*", stored or ""))
+def _match(name: str | None, stored: str | None) -> re.Match[str] | None:
+    """Match a name with a stored one, and capture what it has in place of each stand-in."""
+    literals = map(re.escape, _STAND_IN.split(stored or ""))
+    return re.fullmatch("(.*)".join(literals), name or "")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from attrs import evolve, frozen
@@ -39,7 +39,7 @@ from memqos.repository.review.values_check import GivenValues
 from memqos.repository.search.helmfile_values import HELMFILE_SUFFIX
 from memqos.repository.search.inventory import Inventory, Skipped, SkipReason
 from memqos.repository.state import Rendering
-from memqos.repository.targets import Target
+from memqos.repository.targets import Target, values_files
 
 
 class Checks(NamedTuple):
@@ -61,6 +61,8 @@ class Scan:
         targets: The manifests of each target, by name. The name of the plain manifests is empty.
         rendered: The targets that have rendered.
         documents: The content of each source file that may state a memory request or limit.
+        reworked_files: The real paths of the files whose objects a chart, a kustomization or a
+            deployer may put in another namespace.
         unapplied: The edits of deployers that no target has got.
         record: What was skipped, and what could not be read or rendered.
     """
@@ -69,6 +71,7 @@ class Scan:
     targets: Mapping[str, ManifestSet]
     rendered: Sequence[Target]
     documents: Mapping[str, list[Document]]
+    reworked_files: Collection[str]
     unapplied: Sequence[UnappliedEdits]
     record: ScanRecord
 
@@ -120,9 +123,35 @@ def review(state: Rendering, checks: Checks, facts: Facts) -> Scan:
         targets=with_unique_paths(targets),
         rendered=manifests.rendered,
         documents=checks.sources.documents,
+        reworked_files=_reworked_files(state),
         unapplied=unapplied,
         record=record,
     )
+
+
+def _reworked_files(state: Rendering) -> set[str]:
+    """Include the targets that have failed, because another run can have the program for them."""
+    files: set[str] = set()
+    with_namespaces = _files_with_namespaces(state) if state.deployments else set()
+    for target in (outcome.target for outcome in state.outcomes):
+        source = target.tool_input
+        if isinstance(source, Chart):
+            own = values_files(source, state.inventory) if source.remote else target.source_files
+            files.update(map(state.inventory.paths.real, own))
+        elif not source.is_listing or target.edits:
+            files.update(source.inputs.files.values())
+        elif target.default_namespace:
+            files.update(source.inputs.paths - with_namespaces)
+    return files
+
+
+def _files_with_namespaces(state: Rendering) -> set[str]:
+    """Return the real paths of the plain manifests whose workloads and deployers all state one."""
+    workloads = (state.bare or state.plain).definitions.values()
+    objects = [(item.source, item.has_namespace) for item in workloads]
+    objects += [(item.file, bool(item.namespace)) for item in state.plain_declarations]
+    incomplete = {file for file, has_namespace in objects if not has_namespace}
+    return {state.inventory.paths.real(file) for file, _ in objects if file not in incomplete}
 
 
 def _missing_folders(state: Rendering, passed: PassedFolders) -> Iterator[Note]:

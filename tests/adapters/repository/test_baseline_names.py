@@ -7,6 +7,8 @@ import pytest
 from tests.support.repository.baselines import entries, reported, write_baseline
 from tests.support.repository.gitops import (
     SHOP,
+    application,
+    application_set,
     chart_at,
     flux_folder,
     helm_release,
@@ -57,6 +59,142 @@ def test_entry_does_not_pass_to_another_namespace_in_its_file(define, is_built):
     assert reported(".") == {FILE}
 
 
+def above_limit(size):
+    """Return values that make only the rendered workload invalid, if the size is too small."""
+    return {"web": {"resources": {"requests": {"memory": size}}}}
+
+
+def argo_release(namespace, size):
+    body = application(namespace, releaseName="web", valuesObject=above_limit(size))
+    body["spec"]["destination"]["namespace"] = namespace
+    return to_yaml(body)
+
+
+def argo_set(namespace, size):
+    template = application("{{name}}", releaseName="web", valuesObject=above_limit(size))
+    template["spec"]["destination"]["namespace"] = "{{name}}"
+    body = application_set(template, {"list": {"elements": [{"name": namespace}]}})
+    body["metadata"]["name"] = namespace
+    return to_yaml(body)
+
+
+def flux_release(namespace, size):
+    values = above_limit(size)
+    body = helm_release(namespace, releaseName="web", targetNamespace=namespace, values=values)
+    return to_yaml(body)
+
+
+def flux_patch(namespace, size):
+    patch = deployment(size).replace("limits", "requests")
+    patches = [{"target": {"kind": "Deployment"}, "patch": patch}]
+    return to_yaml(flux_folder("base", namespace, targetNamespace=namespace, patches=patches))
+
+
+@pytest.mark.parametrize("is_built", [False, True], ids=["plain", "kustomization"])
+@pytest.mark.parametrize("define", [argo_release, argo_set, flux_release, flux_patch])
+def test_entry_of_a_deleted_deployer_does_not_pass_to_another_in_its_file(define, is_built):
+    write_files({**chart_at("charts/shop"), "base/web.yaml": deployment("100Mi")})
+    if is_built:
+        write_files({"apps/kustomization.yaml": "resources: [web.yaml]"})
+    write_environments(define, dev="1Gi", prod="64Mi")
+    write_baseline(".")
+    assert entries("pod") == ["Deployment/dev/web"]
+    write_environments(define, prod="1Gi")
+
+    assert reported(".") == {FILE}
+
+
+@pytest.mark.parametrize("is_built", [False, True], ids=["plain", "kustomization"])
+@pytest.mark.parametrize("define", [workload, release])
+@pytest.mark.parametrize(("deleted", "left"), [("shop", "default"), ("default", "shop")])
+def test_default_namespace_that_a_file_states_is_like_any_other(deleted, left, define, is_built):
+    write_files(chart_at("charts/shop"))
+    if is_built:
+        write_files({"apps/kustomization.yaml": "resources: [web.yaml]"})
+    write_environments(define, **{deleted: "512m", left: "1Gi"})
+    write_baseline(".")
+    write_environments(define, **{left: "512m"})
+
+    assert reported(".") == {FILE}
+
+
+def test_entry_in_a_template_does_not_pass_to_another_release():
+    def define(namespace, size):
+        body = application(namespace, valuesObject={"a": size})
+        body["spec"]["destination"]["namespace"] = namespace
+        return to_yaml(body)
+
+    files = {"templates/web.yaml": deployment("{{ .Values.a }} "), "values.yaml": "a: 1Gi"}
+    write_files(chart_at("charts/shop", SHOP | files))
+    write_environments(define, dev="512m", prod="1Gi")
+    write_baseline(".")
+    write_environments(define, prod="512m")
+
+    assert reported(".") == set(entries("file")) == {"charts/shop/templates/web.yaml"}
+
+
+def test_entry_serves_a_release_that_replaces_the_namespace_in_the_values_of_its_chart():
+    template = WEB.replace("{{ .Release.Name }}", "web\n  namespace: {{ .Values.team }}")
+    values = to_yaml(limit("512m") | {"team": "test"})
+    files = SHOP | {"templates/web.yaml": template, "values.yaml": values}
+    write_files(chart_at("charts/shop", files))
+    write_files({FILE: to_yaml(helm_release(values={"team": "prod"}))})
+    write_baseline("charts")
+
+    assert (entries("pod"), reported(".")) == (["Deployment/test/web"], set())
+
+
+def test_entry_does_not_pass_to_an_object_without_a_namespace_that_nothing_deploys():
+    write_files({FILE: f"{workload('shop', '512m')}---\n{deployment()}"})
+    write_baseline(".")
+    write_files({FILE: deployment("512m")})
+
+    assert reported(".") == {FILE}
+
+
+def test_default_namespace_of_a_deployer_replaces_no_stated_one():
+    deployer = application("apps", {"repoURL": "https://git.example/a", "path": "apps"})
+    write_files({"root.yaml": to_yaml(deployer), "apps/db.yaml": deployment("512m", "db")})
+    write_environments(workload, dev="512m", prod="1Gi")
+    write_baseline("apps")
+    write_environments(workload, prod="512m")
+
+    assert reported(".") == {FILE}
+
+
+def test_entry_in_the_namespace_of_a_deployer_serves_a_run_without_kustomize(monkeypatch):
+    write_files({"cluster/apps.yaml": to_yaml(flux_folder("apps", targetNamespace="prod"))})
+    write_files({FILE: deployment("512m")})
+    write_baseline(".")
+    monkeypatch.setenv("PATH", "")
+
+    assert (entries("pod"), reported(".")) == (["Deployment/prod/web"], set())
+
+
+@pytest.mark.parametrize("writer", [".", "overlay", "apps"])
+@pytest.mark.parametrize("define", [workload, release])
+def test_entry_serves_every_run_if_an_overlay_and_its_deployer_set_a_namespace(define, writer):
+    write_files({"cluster/apps.yaml": to_yaml(flux_folder("overlay", targetNamespace="prod"))})
+    write_files({"overlay/kustomization.yaml": "{namespace: test, resources: [../apps]}"})
+    write_files({**chart_at("charts/shop"), "apps/kustomization.yaml": "resources: [web.yaml]"})
+    write_environments(define, staging="512m")
+    write_baseline(writer)
+
+    assert reported(".") == reported("overlay") == reported("apps") == set()
+
+
+@pytest.mark.parametrize("has_kustomization", [False, True])
+def test_entry_serves_the_run_that_knows_a_variable_namespace(has_kustomization):
+    deployer = flux_folder("apps", postBuild={"substitute": {"TEAM": "prod"}})
+    write_files({**chart_at("charts/shop"), "cluster/apps.yaml": to_yaml(deployer)})
+    write_files({FILE: release("${TEAM}", "512m")})
+    if has_kustomization:
+        write_files({"apps/kustomization.yaml": "resources: [web.yaml]"})
+    write_baseline("apps")
+
+    assert reported(".") == set()
+
+
 def test_entry_for_the_patch_of_one_deployer_does_not_pass_to_another_in_its_file():
     def deployer(namespace, size):
         patches = [{"target": {"kind": "Deployment"}, "patch": deployment(size)}]
@@ -100,6 +238,21 @@ def test_entry_of_a_chart_does_not_pass_to_another_workload_with_the_same_values
     assert reported(".") == set()
     write_files({VALUES: to_yaml(sizes("1Gi", "512m"))})
     assert reported(".") == {VALUES}
+
+
+@pytest.mark.parametrize("is_released", [False, True])
+@pytest.mark.parametrize("name", ["{{ .Release.Name }}-worker", "worker-{{ .Release.Name }}"])
+def test_entry_of_a_deleted_workload_does_not_pass_to_another_of_its_chart(name, is_released):
+    worker = WORKER.replace("{{ .Release.Name }}-worker", name)
+    write_files(chart_at("charts/shop", SHOP | {"templates/worker.yaml": worker}))
+    write_files({VALUES: to_yaml(sizes("512m", "1Gi"))})
+    write_baseline(".")
+    if is_released:
+        write_files({FILE: to_yaml(helm_release())})
+    Path("charts/shop/templates/web.yaml").unlink()
+    write_files({VALUES: to_yaml(sizes("1Gi", "512m"))})
+
+    assert reported(".") == reported("charts") == {VALUES}
 
 
 def test_entry_for_a_block_of_values_accepts_only_the_pod_that_gets_it():

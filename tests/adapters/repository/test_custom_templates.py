@@ -104,7 +104,7 @@ def test_workload_with_a_misspelled_group_is_no_custom_resource(version: str) ->
 def test_older_baseline_accepts_a_misspelled_group() -> None:
     entry = {
         "code": "not-checked",
-        "pod": "Deployment.app/shop/web@a.yaml",
+        "pod": "Deployment.app/default/web@a.yaml",
         "severity": "warning",
         "file": "a.yaml",
         "cause": "unplanned-template",
