@@ -234,5 +234,7 @@ def _stated_namespace(document: Document) -> str:
 
 def _match(name: str | None, stored: str | None) -> re.Match[str] | None:
     """Match a name with a stored one, and capture what it has in place of each stand-in."""
-    literals = map(re.escape, _STAND_IN.split(stored or ""))
-    return re.fullmatch("(.*)".join(literals), name or "")
+    start, *rest = map(re.escape, _STAND_IN.split(f"{stored or ''}\n"))
+    # Without atomic groups, a hostile name with many stand-ins would take exponential time. The
+    # line break makes the last group reach the end.
+    return re.match(start + "".join(f"(?>(.*?){text})" for text in rest), f"{name or ''}\n")

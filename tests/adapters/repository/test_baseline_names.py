@@ -278,3 +278,11 @@ def test_entry_accepts_either_file_of_an_invalid_workload_unless_another_overlay
     assert reported(".") == set()
     write_files({"staging/kustomization.yaml": "resources: [../base]"})
     assert reported(".") == reported("prod") == {"prod/web.yaml"}
+
+
+def test_entry_with_many_stand_ins_is_compared_quickly():
+    write_files({"web.yaml": deployment("512m", name=f"{'anyvalue' * 25}b")})
+    write_baseline(".")
+    write_files({"web.yaml": deployment("512m", name="a" * 200)})
+
+    assert len(reported(".")) == 1
