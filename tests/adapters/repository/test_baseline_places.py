@@ -210,7 +210,7 @@ def test_hint_about_a_move_is_the_only_note_about_its_entry_and_survives_quiet()
     notes = memqos("plan-cgroups", ".", "--baseline=baseline.json").err
 
     assert STAGING in notes
-    assert "--write-baseline" in notes
+    assert "write the baseline again" in notes
     assert "no longer" not in notes
     assert suggests_a_move(".", "--quiet")
 
