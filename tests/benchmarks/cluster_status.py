@@ -3,7 +3,7 @@
 Run with ``python -m tests.benchmarks.cluster_status``. etcd and kube-apiserver are real. The API
 server proxies /configz over TLS to simulated kubelets in this process, which return the response
 of a real kubelet 1.34 with Memory QoS on. A quarter of the pods have a finding.
-For ``--diff``, each kubelet also returns a real Summary API entry for each of its pods, and some
+Each kubelet also returns a real Summary API entry for each of its pods, and some
 pods are near the planned memory.high.
 """
 
